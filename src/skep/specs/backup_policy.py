@@ -19,14 +19,14 @@ Kept = Annotated[int, Meta(ge=0, le=KEPT_MAX)]
 
 
 def stop_deadline_s(seconds: float) -> float:
-    """Raises ValueError for a deadline that no backup could meet."""
+    """Return a valid stop deadline. Raises ValueError for one that no backup could meet."""
     if seconds < 1:
         raise ValueError("must be at least 1s: every stop has a deadline")
     return seconds
 
 
 class KeepPart(Properties):
-    """`Backup.Keep`."""
+    """The retention in `Backup.Keep`: how many backups to keep of each period."""
 
     last: Kept = 0
     hourly: Kept = 0
@@ -43,7 +43,7 @@ def _keeps_some(part: KeepPart) -> KeepPart:
 
 
 class BackupPart(Properties):
-    """`Backup` of a mount."""
+    """The backup policy in a mount's `Backup`."""
 
     to: Annotated[str, Meta(min_length=1)]
     schedule: str = ""
@@ -62,7 +62,7 @@ class BackupPart(Properties):
 
 
 class StackBackupPart(BackupPart):
-    """`Backup` of a stack."""
+    """The backup policy in a stack's `Backup`."""
 
     before_release: bool = False
     drill: str = ""
@@ -101,6 +101,7 @@ def policy_from(document: Mapping[str, Any]) -> BackupPolicy:
 
 
 def _by_field(kind: type, document: Mapping[str, Any]) -> dict[str, Any]:
+    """The values of a document under the field names of the dataclass `kind`."""
     return {field.name: document[name] for field in fields(kind) if (name := _documented(field.name)) in document}
 
 

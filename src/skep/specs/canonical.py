@@ -57,7 +57,9 @@ def to_json(spec: Spec) -> bytes:
         return _stack_service(spec, spec.stack)
     if isinstance(spec, StackSpec):
         return stack.compact(stack.document(spec)).encode()
-    return (_group(spec) if isinstance(spec, GroupSpec) else _encode(_object(spec, WorkloadDocument))).encode()
+    if isinstance(spec, GroupSpec):
+        return _group(spec).encode()
+    return _encode(_object(spec, WorkloadDocument)).encode()
 
 
 def shown_text(spec: Spec) -> str:
@@ -82,10 +84,14 @@ def from_json(text: bytes) -> Spec:
 
 def is_same(one: bytes, other: bytes) -> bool:
     """Whether two canonical texts are equal, ignoring key order and JSON spelling in plugin Properties."""
-    return one == other or (one.startswith(_GROUP) and other.startswith(_GROUP) and _meaning(one) == _meaning(other))
+    if one == other:
+        return True
+    are_groups = one.startswith(_GROUP) and other.startswith(_GROUP)
+    return are_groups and _normalised(one) == _normalised(other)
 
 
-def _meaning(text: bytes) -> str:
+def _normalised(text: bytes) -> str:
+    """The text with sorted keys and one spelling for each number, for comparisons."""
     return json.dumps(json.loads(text, parse_int=float), sort_keys=True)
 
 
@@ -163,7 +169,7 @@ def _object(part: Any, schema: type[Properties]) -> dict[str, object]:
         if (value := getattr(part, attribute)) is not default and value != default
     }
     if isinstance(part, WorkloadSpec) and part.attachments:
-        attached = {one.name: _object(one, NetworkPart) for one in part.attachments}
+        attached = {attachment.name: _object(attachment, NetworkPart) for attachment in part.attachments}
         written["Networks"] = [attached.get(name, name) for name in part.networks]
     match part:
         case WorkloadSpec(mode="global"):  # Mode takes the position of Count
@@ -193,6 +199,7 @@ def _layout(kind: type, schema: type[Properties]) -> list[tuple[str, str, object
 
 
 def _value(value: Any, form: Form) -> object:
+    """The JSON value of a field, by the form that its schema declares."""
     if form.model and not isinstance(value, str):  # a network without options is written as its name
         return _object(value, form.model)
     if form.inner and form.native is Shape.OBJECT:
@@ -203,7 +210,10 @@ def _value(value: Any, form: Form) -> object:
 
 
 def _resources(part: Resources) -> dict[str, object]:
-    """The dataclass is flat and counts nano-CPUs. The division is reversible below 2^53, or nine million cores."""
+    """Write `Resources` in its nested form, with CPUs in cores.
+
+    The dataclass is flat and counts nano-CPUs. The division is reversible below 2^53, or nine million cores.
+    """
     limits = _nonzero(Cpus=_number(part.limit_nano_cpus / NANO), Memory=part.limit_memory_bytes, Pids=part.limit_pids)
     reservations = _nonzero(
         Cpus=_number(part.reserve_nano_cpus / NANO),
@@ -218,7 +228,7 @@ def _nonzero(**values: object) -> dict[str, object]:
 
 
 def _number(amount: float) -> float:
-    """Whole numbers are written without a fraction."""
+    """Convert a whole number to an int, so that it is written without a fraction."""
     return int(amount) if amount.is_integer() else amount
 
 
@@ -248,7 +258,7 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str], others: HiddenValu
     if isinstance(spec, GroupSpec):
         hidden: Spec = _hidden_group(spec, hide)
     else:
-        hidden = _workload(spec, hide, others)
+        hidden = _hidden_workload(spec, hide, others)
     return shown_text(hidden)
 
 
@@ -263,18 +273,23 @@ def stack_summary(
     for service in spec.contents.services:
         workload = workload_of(service, spec.name, "", spec.resolve_image)
         order = summary["Services"][service.name].get("DependsOn")
-        shown = _object(_workload(workload, hide, others) if hide else workload, WorkloadDocument)
+        shown = _object(_hidden_workload(workload, hide, others) if hide else workload, WorkloadDocument)
         shown |= shown_settings(service.options) | stack.set_settings(service.options, hide)
         if service.options.rollback == "keep":
             shown["OnRollback"] = "keep"
-        summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})
+        if order:
+            shown["DependsOn"] = order
+        summary["Services"][service.name] = shown
     for section in ("Networks", "Configs", "Secrets"):
         for body in summary.get(section, {}).values():
-            body |= {name: _mapped(part, hide) for name, part in body.items() if hide and name not in PUBLIC_FIELDS}
+            body |= {
+                name: _hidden_scalars(part, hide) for name, part in body.items() if hide and name not in PUBLIC_FIELDS
+            }
     return summary
 
 
-def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValues) -> WorkloadSpec:
+def _hidden_workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValues) -> WorkloadSpec:
+    """The workload with `hide` applied to its sensitive values."""
     known = others | HiddenValues.of(spec)
 
     def is_secret(name: str, *words: str) -> bool:
@@ -282,7 +297,8 @@ def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValu
 
     if is_secret("", *spec.command, *spec.args):
         spec = replace(spec, command=tuple(map(hide, spec.command)), args=tuple(map(hide, spec.args)))
-    if (check := spec.health_check) is not None and is_secret("", *check.test):
+    check = spec.health_check
+    if check is not None and is_secret("", *check.test):
         spec = replace(spec, health_check=replace(check, test=(check.test[0], *map(hide, check.test[1:]))))
 
     def values(pairs: Pairs) -> Pairs:
@@ -298,13 +314,14 @@ def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValu
         service_labels=labels(spec.service_labels),
         container_labels=labels(spec.container_labels),
         logging=replace(spec.logging, options=values(spec.logging.options)),
-        mounts=tuple(replace(one, options=values(one.options), labels=labels(one.labels)) for one in spec.mounts),
-        attachments=tuple(replace(one, options=values(one.options)) for one in spec.attachments),
+        mounts=tuple(replace(part, options=values(part.options), labels=labels(part.labels)) for part in spec.mounts),
+        attachments=tuple(replace(part, options=values(part.options)) for part in spec.attachments),
     )
 
 
 def _hidden_group(spec: GroupSpec, hide: Callable[[str], str]) -> GroupSpec:
-    if (policy := spec.maintenance) and policy.work.run:
+    policy = spec.maintenance
+    if policy and policy.work.run:
         policy = replace(policy, work=replace(policy.work, run=hide(policy.work.run)))
     instance = _hidden_plugin(spec.instance, hide)
     flavor = _hidden_plugin(spec.flavor, hide)
@@ -312,7 +329,7 @@ def _hidden_group(spec: GroupSpec, hide: Callable[[str], str]) -> GroupSpec:
 
 
 def _hidden_plugin(ref: PluginRef, hide: Callable[[str], str]) -> PluginRef:
-    hidden = json.dumps(_mapped(_read(ref.properties), hide), ensure_ascii=False, separators=(",", ":"))
+    hidden = json.dumps(_hidden_scalars(_read(ref.properties), hide), ensure_ascii=False, separators=(",", ":"))
     return PluginRef(ref.plugin, RawJson(hidden.encode(errors="surrogateescape")))
 
 
@@ -321,14 +338,15 @@ def _read(properties: RawJson) -> _Json:
     return value
 
 
-def _mapped(value: _Json, hide: Callable[[str], str]) -> _Json:
+def _hidden_scalars(value: _Json, hide: Callable[[str], str]) -> _Json:
+    """The value with `hide` applied to every scalar but null."""
     match value:
         case None:
             return None
         case dict():
-            return {name: _mapped(part, hide) for name, part in value.items()}
+            return {name: _hidden_scalars(part, hide) for name, part in value.items()}
         case list():
-            return [_mapped(part, hide) for part in value]
+            return [_hidden_scalars(part, hide) for part in value]
         case _:
             return hide(str(value))
 
@@ -372,6 +390,7 @@ def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
 
 
 def _leaves(value: _Json, path: str) -> Iterator[tuple[str, str]]:
+    """The path and text of each string in a value."""
     if isinstance(value, Mapping):
         for name, part in value.items():
             yield from _leaves(part, f"{path}.{name}")

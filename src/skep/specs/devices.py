@@ -14,7 +14,7 @@ PERMISSIONS = "rwm"
 """Docker's default: read, write and mknod."""
 
 GPUS_MAX = 1024
-"""More than any host has. A count that overflows in the engine would fail every container creation."""
+"""The most GPUs in a request, more than any host has. An overflow in the engine would fail every creation."""
 
 ALL = -1
 """The Engine API's number for all GPUs."""
@@ -26,7 +26,7 @@ _WORD = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 
 
 def expand_device(given: Json) -> object:
-    """`/dev/fuse`, `/dev/a:/dev/b`, `/dev/a:rw`, `/dev/a:/dev/b:r`; raises ValueError for other text."""
+    """Expand `/dev/fuse`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:r`. Raises ValueError for other text."""
     if not isinstance(given, str):
         return given
     source, *rest = given.split(":")
@@ -39,7 +39,7 @@ def expand_device(given: Json) -> object:
 
 
 def expand_gpus(given: Json) -> object:
-    """`all`, a number, or `device=0,GPU-3a23c669`; raises ValueError for other text."""
+    """Expand `all`, a number, or `device=0,GPU-3a23c669`. Raises ValueError for other text."""
     if given == "all" or (isinstance(given, int) and not isinstance(given, bool)):
         return {"Count": given}
     if not isinstance(given, str):
@@ -81,6 +81,7 @@ def _driver_fault(name: str) -> str:
 
 
 def _count(given: object) -> object:
+    """Check a number of GPUs, and convert `all`. Other types pass, for the type check to reject."""
     if isinstance(given, bool):
         return given
     if isinstance(given, str) and given != "all":
@@ -104,7 +105,7 @@ class DevicePart(Properties):
 
 
 class GpusPart(Properties):
-    """`GPUs` of each container."""
+    """The request for GPUs of each container, in `GPUs`."""
 
     count: Annotated[int, Before(_count)] | None = None
     device_ids: tuple[Annotated[str, validated_by(_gpu_fault)], ...] = ()

@@ -39,8 +39,11 @@ def endpoint_fault(endpoint: str) -> str:
             ssh_target(endpoint)
         elif scheme in ("tcp", "http", "https"):
             _check_address(urlsplit(endpoint))
-        elif not (rest if scheme == "context" else scheme == "unix" and rest.startswith("/") and len(rest) > 1):
-            return WANTED
+        else:
+            is_context = scheme == "context" and rest != ""
+            is_socket = scheme == "unix" and rest.startswith("/") and len(rest) > 1
+            if not (is_context or is_socket):
+                return WANTED
     except ValueError as error:
         return str(error)
     return ""
@@ -109,8 +112,11 @@ def ssh_endpoint(target: SshTarget, *, sudo: bool = False) -> str:
     user = f"{quote(target.user, safe='')}@" if target.user else ""
     host = f"[{target.host}]" if ":" in target.host else target.host
     port = f":{target.port}" if target.port else ""
-    query = "?sudo" if sudo and target.user != "root" else ""
-    query = f"?machine={quote(target.machine, safe='/:')}" if target.machine else query
+    query = ""
+    if target.machine:
+        query = f"?machine={quote(target.machine, safe='/:')}"
+    elif sudo and target.user != "root":
+        query = "?sudo"
     return f"ssh://{user}{host}{port}{quote(target.path)}{query}"
 
 
@@ -127,12 +133,12 @@ def _as_written(parts: SplitResult) -> str:
 
 
 def without_password(endpoint: str) -> str:
-    """`endpoint` for display, with any password masked."""
+    """Mask the password in an endpoint, for display."""
     return _PASSWORD.sub(r"\1:…@", endpoint)
 
 
 def shown_url(url: str) -> str:
-    """`url` for display, without its password and its query, which may contain a signature."""
+    """Prepare a URL for display: mask its password, and drop its query, which may contain a signature."""
     return without_password(url.partition("?")[0])
 
 

@@ -65,7 +65,10 @@ class GoTypeError(GoDecodeError):
     """A JSON value of the wrong type."""
 
     def __init__(self, raw: RawJson, place: str, kind: str) -> None:
-        """`place` is a field such as `Request.Spec.ID`, or empty at the top level. `kind` is the expected Go type."""
+        """Build Go's message.
+
+        `place` is a field such as `Request.Spec.ID`, or empty at the top level. `kind` is the expected Go type.
+        """
         found = kind_of(raw)
         told = f"number {raw[:40].decode()}" if found == "number" and kind == "uint" else found
         where = f"struct field {place}" if place else "value"
@@ -88,7 +91,10 @@ def first_value(body: bytes) -> RawJson:
 
 
 def _first(body: bytes) -> msgspec.Raw:
-    """msgspec reports the 1-based offset of trailing data only in its error message."""
+    """Decode the first value, and ignore the data after it.
+
+    msgspec reports the 1-based offset of trailing data only in its error message.
+    """
     try:
         return _ANY.decode(body)
     except msgspec.DecodeError as error:
@@ -99,6 +105,7 @@ def _first(body: bytes) -> msgspec.Raw:
 
 
 def _readable(body: bytes) -> bytes:
+    """The body with U+FFFD in place of invalid UTF-8 and unpaired surrogates, as Go reads it."""
     try:
         body.decode()
     except UnicodeDecodeError:
@@ -147,6 +154,7 @@ def _by_fold(names: tuple[str, ...]) -> Mapping[str, str]:
 
 
 def _fold(name: str) -> str:
+    """The form in which Go compares field names."""
     return (name if name.isascii() else name.translate(_FOLDED)).lower()
 
 
@@ -225,7 +233,7 @@ def _compact(raw: RawJson) -> RawJson:
 
 
 _written = lru_cache(maxsize=1024)(_compact)
-"""All machines of a group have the same properties."""
+"""A cached `_compact`, because all machines of a group have the same properties."""
 
 
 def object_of(**fields: bytes) -> RawJson:
@@ -253,7 +261,7 @@ def string(value: str | None) -> RawJson:
 
 
 def string_map(values: Mapping[str, str]) -> RawJson:
-    """In byte order of the names, as Go writes a map; null for an empty one."""
+    """Write a map as Go does: in byte order of the names, and as null if it is empty."""
     if plain := if_plain(dict(values) or None):
         return plain
     names = sorted(values, key=lambda name: name.encode(errors="replace"))
@@ -261,7 +269,7 @@ def string_map(values: Mapping[str, str]) -> RawJson:
 
 
 def boolean(value: bool) -> RawJson:
-    """`true` or `false`."""
+    """Write a bool as `true` or `false`."""
     return RawJson(b"true" if value else b"false")
 
 
@@ -276,7 +284,11 @@ def _quoted(char: str) -> str:
     if char.isprintable():
         return char
     number = ord(char)
-    return f"\\x{number:02x}" if number < 0x80 else f"\\u{number:04x}" if number < 0x10000 else f"\\U{number:08x}"
+    if number < 0x80:
+        return f"\\x{number:02x}"
+    if number < 0x10000:
+        return f"\\u{number:04x}"
+    return f"\\U{number:08x}"
 
 
 # --- Plugin properties
@@ -309,6 +321,7 @@ def without_nulls(properties: RawJson, zeros: Mapping[str, RawJson]) -> RawJson:
 
 
 def _filled(raw: RawJson, zero: RawJson) -> RawJson:
+    """A list or map with `zero` in place of each null."""
     if kind_of(raw) == "array":
         return list_of([zero if item == NULL else item for item in items(raw, "", "")])
     if kind_of(raw) != "object":

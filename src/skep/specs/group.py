@@ -27,7 +27,7 @@ def _logical_id_fault(text: str) -> str:
 
 
 def _plugin_fault(text: str) -> str:
-    """A plugin is named after its socket. `lookup/kind` selects one kind of a plugin that serves several."""
+    """Validate a plugin's name, which is that of its socket. `lookup/kind` selects one of its kinds."""
     lookup, slash, kind = text.partition("/")
     return name_fault(lookup) or (name_fault(kind) if slash else "")
 
@@ -37,7 +37,7 @@ Machines = Annotated[Amount, amount_of("machines")]
 
 
 class AllocationPart(Properties):
-    """`Properties.Allocation`: a size or a list of logical IDs."""
+    """The machines in `Properties.Allocation`: a size or a list of logical IDs."""
 
     size: Annotated[int, Meta(ge=0, le=COUNT_MAX)] | None = None
     logical_ids: Annotated[tuple[Annotated[str, validated_by(_logical_id_fault)], ...], Meta(max_length=COUNT_MAX)] = ()
@@ -61,7 +61,7 @@ class PluginPart(Properties):
 
 
 class UpdatingPart(Properties):
-    """`Properties.Updating`: how far a rollout may go above or below the size."""
+    """The limits in `Properties.Updating`: how far a rollout may go above or below the size."""
 
     max_surge: Machines | None = None
     max_unavailable: Machines | None = None
@@ -72,7 +72,7 @@ class UpdatingPart(Properties):
 
 
 class GroupPart(Properties):
-    """`Properties` of a group."""
+    """The settings in a group's `Properties`."""
 
     allocation: AllocationPart
     instance: PluginPart
@@ -86,7 +86,8 @@ class GroupPart(Properties):
         yield from twice(given, "Images")
         allocation = given.get("Allocation")
         updating = given.get("Updating")
-        if not (isinstance(allocation, Mapping) and allocation.get("LogicalIDs") and isinstance(updating, Mapping)):
+        has_logical_ids = isinstance(allocation, Mapping) and allocation.get("LogicalIDs")
+        if not has_logical_ids or not isinstance(updating, Mapping):
             return
         if updating.get("MaxSurge", 0) not in (0, "0%"):
             yield Fault("must be 0 with LogicalIDs: a logical ID can't exist twice", "Updating.MaxSurge")

@@ -2,6 +2,9 @@
 
 Such a text repeats a value whole, quoted, or in parts. Values that any text may contain by chance, such as `true`,
 stay. So do those that the spec shows anyway, such as the image's name: hiding them would only give them away.
+
+`SpecValues` indexes the values of one spec. `HiddenValues` combines several, and searches a text in each way that its
+quoting can be undone (`unescaping.py`). Most callers need only `HiddenValues.removed_from_errors`.
 """
 
 import base64
@@ -35,8 +38,11 @@ _SECRET_TEXT = re.compile(
     r"|\b(mysql|mariadb).{0,200}[\s\"](?-i:-p)[^\s\"]|\bredis-cli.{0,200}[\s\"]-a[\s\"]",
     re.I,
 )
-"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, a URL with a login, and `mysql -p…`. Errs on the
-side of hiding. No part searches far ahead from many places, so the time is linear."""
+"""Matches texts that look as if they held a password, and errs on the side of hiding.
+
+Examples are `--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, a URL with a login, and `mysql -p…`.
+No part searches far ahead from many places, so the time is linear.
+"""
 
 _LOGINS = re.compile(
     rf"(?:{_SECRET_WORD}|pwd)[a-z_-]{{0,64}}+=(?!=)([^\s,;&\"'\\]*[^\s,;&\"'\\:])|://[^/@\s\":]*+:([^/@\s\"]++)@", re.I
@@ -44,7 +50,7 @@ _LOGINS = re.compile(
 """The password in `password=…` and in a URL."""
 
 _MOUNT_OPTIONS = re.compile(r", data: ((?:[^:]|:(?! ))+)")
-"""An engine lists them if a mount fails. They are those of the volume, which may be older than any known spec."""
+"""The options in the error of a failed mount. They are the volume's, which may be older than any known spec."""
 
 
 def looks_secret(path: str, *texts: str) -> bool:
@@ -55,10 +61,10 @@ def looks_secret(path: str, *texts: str) -> bool:
 # --- The values of one spec
 
 SHORTEST = 4
-"""Shorter values, such as `1` and `off`, occur in any text."""
+"""The length of the shortest value that is hidden. Shorter ones, such as `1` and `off`, occur in any text."""
 
 DISTINCT = 8
-"""Shorter values count only as whole words, unless their name looks secret."""
+"""The length from which a value counts inside a word. Shorter ones must be whole words, or have a secret name."""
 
 _COMMON = frozenset(
     """true false none null auto enabled disabled default always never debug trace info warn warning error local
@@ -104,6 +110,7 @@ class SpecValues:
             self._is_secret[value] = is_secret or self._is_secret.get(value, False)
 
     def named_secret(self) -> "SpecValues":
+        """Only the values whose names look secret."""
         return SpecValues((("secret", value) for value, is_so in self._is_secret.items() if is_so), [self.public])
 
     def spans(
@@ -128,7 +135,10 @@ def _stands_out(text: str, start: int, end: int) -> bool:
 
 
 def _stands_out_in_prose(text: str, start: int, end: int) -> bool:
-    """A short word in lower case may belong to the sentence, unless it is quoted or assigned."""
+    """Whether a value stands out in a sentence, such as an error message.
+
+    A short word in lower case may belong to the sentence, unless it is quoted or assigned.
+    """
     is_plain = end - start < DISTINCT and text[start:end].isalpha() and text[start:end].islower()
     return _stands_out(text, start, end) and (not is_plain or text[start - 1 : start] in ("=", '"', "'", "`"))
 
@@ -154,22 +164,28 @@ def values_of_object(body: JsonObject, content: bytes | None = None) -> SpecValu
 
 
 def _of_workload(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
-    yield from chain(spec.env, spec.logging.options, *(one.options for one in spec.mounts))
-    yield from chain(*(one.options for one in spec.attachments))
-    labels = chain(spec.labels, spec.service_labels, spec.container_labels, *(one.labels for one in spec.mounts))
+    """The name and value of everything that viewers must not see in a workload."""
+    yield from chain(spec.env, spec.logging.options, *(part.options for part in spec.mounts))
+    yield from chain(*(part.options for part in spec.attachments))
+    labels = chain(spec.labels, spec.service_labels, spec.container_labels, *(part.labels for part in spec.mounts))
     yield from (label for label in labels if looks_secret(*label))
-    yield from spec.stack.options.commands.items() if spec.stack else ()
-    for words in ((*spec.command, *spec.args), spec.health_check.test[1:] if spec.health_check else ()):
+    if spec.stack:
+        yield from spec.stack.options.commands.items()
+    health_test = spec.health_check.test[1:] if spec.health_check else ()
+    for words in ((*spec.command, *spec.args), health_test):
         if looks_secret("", " ".join(words)):
+            # An option such as `--password` serves as the name of the word after it.
             yield from ((before if before.startswith("-") else "", word) for before, word in pairwise(("", *words)))
 
 
 def _public_of_workload(spec: WorkloadSpec) -> Iterator[str]:
+    """The texts of a workload that viewers see anyway."""
     yield from (spec.name, spec.image, spec.cluster, spec.hostname, spec.user, spec.working_dir, spec.logging.driver)
     yield from (*spec.networks, *spec.constraints, *(name for name, _ in spec.env))
-    yield from (f"{one.source} {one.target}" for one in spec.mounts)
-    yield from (f"{one.source} {one.target}" for one in (*spec.secrets, *spec.configs))
-    yield from _programs(spec.stack.options.commands) if spec.stack else ()
+    yield from (f"{part.source} {part.target}" for part in spec.mounts)
+    yield from (f"{part.source} {part.target}" for part in (*spec.secrets, *spec.configs))
+    if spec.stack:
+        yield from _programs(spec.stack.options.commands)
 
 
 def _programs(commands: Mapping[str, str]) -> Iterator[str]:
@@ -219,11 +235,12 @@ def _leaves(value: Json, name: str) -> Iterator[tuple[str, str]]:
 
 # --- Finding and removing them
 
-_WORDS = (re.compile(r"[^\W_]+"), re.compile(r"\w(?:[\w.-]*\w)?"))
+_PLAIN_WORD = re.compile(r"[^\W_]+")
+_COMPOUND_WORD = re.compile(r"\w(?:[\w.-]*\w)?")
 _ODD_WORD = re.compile(r"(?=.*[^\W\d_])(?:(?=.*[\W\d_]).{6,}|.{12,})")
 """Words that no sentence has by chance: long ones, and those with digits or punctuation."""
 _EXIT = re.compile(r"task: non-zero exit \(\d+\)")
-"""By far the most common error. No spec has to be read for it."""
+"""A task's plain exit, by far the most common error. No spec has to be read for it."""
 _QUOTED = re.compile(r'"([^"]+)"|<([^<>]+)>')
 
 
@@ -254,16 +271,26 @@ class HiddenValues:
 
     def are_in(self, *texts: str) -> bool:
         """Whether one of these texts of a spec contains a hidden value."""
-        read = map(readings, filter(None, texts))
-        return any(not ways or any(any(self._whole(one.text, _stands_out)) for one in ways) for ways in read)
+        for text in filter(None, texts):
+            ways = readings(text)
+            if not ways:  # too many layers of quoting to search
+                return True
+            if any(any(self._whole_values(reading.text, _stands_out)) for reading in ways):
+                return True
+        return False
 
     def removed_from(self, text: str) -> str:
         """The text of an engine or plugin without hidden values, join tokens, and anything written as a password."""
         if not text or _EXIT.fullmatch(text):
             return text
-        if not (ways := readings(text)):
+        ways = readings(text)
+        if not ways:  # too many layers of quoting to search
             return HIDDEN
-        spans = {(one.places[start], one.places[end]) for one in ways for start, end in self._found(one.text)}
+        spans = {
+            (reading.places[start], reading.places[end])
+            for reading in ways
+            for start, end in self._spans_to_hide(reading.text)
+        }
         for pattern in (_LOGINS, _MOUNT_OPTIONS):
             spans |= {found.span(found.lastindex or 0) for found in pattern.finditer(text)}
         parts: list[str] = []
@@ -295,24 +322,28 @@ class HiddenValues:
     def _is_public(self, text: str) -> bool:
         return text.lower() in _COMMON or any(text in spec.public for spec in self._specs)
 
-    def _whole(self, text: str, counts: Callable[[str, int, int], bool]) -> Iterator[Span]:
+    def _whole_values(self, text: str, counts: Callable[[str, int, int], bool]) -> Iterator[Span]:
+        """The spans of the whole values in a text, except those that are public anyway."""
         starts: dict[str, list[int]] = {}
         for start in range(len(text) - SHORTEST + 1):
             starts.setdefault(text[start : start + SHORTEST], []).append(start)
         spans = (span for spec in self._specs for span in spec.spans(text, starts, counts))
         return (span for span in spans if not self._is_public(text[slice(*span)]))
 
-    def _found(self, text: str) -> Iterator[Span]:
-        """Whole values and their odd words. After a whole value, an error goes on to quote the part that is wrong."""
-        whole = set(self._whole(text, _stands_out_in_prose))
+    def _spans_to_hide(self, text: str) -> Iterator[Span]:
+        """The spans to hide: whole values, and their odd words.
+
+        After a whole value, an error goes on to quote the part that is wrong. Such parts are hidden too.
+        """
+        whole = set(self._whole_values(text, _stands_out_in_prose))
         yield from whole
         repeated = "\n".join({text[start:end] for start, end in whole})
         after = min((end for _, end in whole), default=len(text))
         for quoted in _QUOTED.finditer(text, after + 1):
             if quoted[0][1:-1] in repeated:
                 yield quoted.start() + 1, quoted.end() - 1
-        words = set(_WORDS[0].findall(repeated))
-        for word in (word for pattern in _WORDS for word in pattern.finditer(text)):
+        words = set(_PLAIN_WORD.findall(repeated))
+        for word in (word for pattern in (_PLAIN_WORD, _COMPOUND_WORD) for word in pattern.finditer(text)):
             is_part = word.start() >= after and len(word[0]) >= SHORTEST and word[0] in words
             is_odd = _ODD_WORD.match(word[0]) and any(word[0] in spec.joined for spec in self._specs)
             if (is_part or is_odd) and not self._is_public(word[0]):

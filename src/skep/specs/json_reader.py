@@ -83,7 +83,7 @@ class Reading:
 
 
 class UnreadableError(Exception):
-    """The rest of a file can't be read; caught by the readers of this package, never seen outside."""
+    """A fault that ends the reading of a file. The readers catch it, so it never leaves this package."""
 
     def __init__(self, message: str, line: int) -> None:
         self.fault = Fault(message, line=line)
@@ -115,7 +115,7 @@ class Repeats:
         self._count = 0
 
     def add(self, fields: Sequence[Field]) -> None:
-        """Raises UnreadableError above REPEATED_MAX."""
+        """Count the duplicates among an object's fields. Raises UnreadableError above REPEATED_MAX in all."""
         repeated = len(fields) - len({item.name for item in fields})
         self._count += repeated
         if repeated and self._count > REPEATED_MAX:
@@ -207,7 +207,9 @@ class Lines:
 
 def ends(path: str) -> list[int]:
     """The positions at which the first name in `path` may end, in order."""
-    return [index for index in range(1, len(path)) if path[index] in ".["] + [len(path)] * bool(path)
+    if not path:
+        return []
+    return [index for index in range(1, len(path)) if path[index] in ".["] + [len(path)]
 
 
 # --- The JSON parser
@@ -230,7 +232,7 @@ def read_json(text: str) -> Reading:
 
 
 class _Reader:
-    """A recursive descent over one text; depth and number of values are bounded."""
+    """A recursive descent parser for one text. The depth and the number of values are bounded."""
 
     def __init__(self, text: str, reading: Reading) -> None:
         self._text = text
@@ -238,7 +240,7 @@ class _Reader:
         self._at = 0
         self._count = 0
         self._repeats = Repeats()
-        self._ends = [match.start() for match in re.finditer("\n", text)]
+        self._line_ends = [match.start() for match in re.finditer("\n", text)]
 
     def documents(self) -> None:
         while self._skip(_BETWEEN):
@@ -308,7 +310,7 @@ class _Reader:
         return match[0], string
 
     def _closed(self, end: str, *, first: bool) -> bool:
-        """Step over `end`, or over the comma before the next part."""
+        """Step over `end` and return True, or else over the comma before the next part."""
         if not first and self._peek() == ",":
             self._at += 1
             self._skip(_SPACE)
@@ -336,7 +338,7 @@ class _Reader:
         return self._at < len(self._text)
 
     def _line(self) -> int:
-        return bisect_left(self._ends, self._at) + 1
+        return bisect_left(self._line_ends, self._at) + 1
 
     def _unexpected(self, wanted: str) -> UnreadableError:
         char = self._text[self._at : self._at + 1]

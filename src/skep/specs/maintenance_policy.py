@@ -19,7 +19,7 @@ Limit = Annotated[Duration, After(_at_least_a_second)]
 
 
 class MaintenancePart(Properties):
-    """`Properties.Maintenance` of a group."""
+    """The scheduled maintenance in a group's `Properties.Maintenance`."""
 
     schedule: str
     timezone: Zone = ""

@@ -55,13 +55,13 @@ class _Outcome:
     """The result of parsing one file.
 
     `kinds`: the kind and line of each document whose kind is known.
-    `doubts`: faults in values that earlier releases accepted. They apply only to new input.
+    `strict_faults`: faults in values that earlier releases accepted. They apply only to new input.
     """
 
     parsed: tuple[ParsedSpec, ...]
     faults: tuple[Fault, ...]
     kinds: tuple[tuple[str, int], ...]
-    doubts: tuple[Fault, ...]
+    strict_faults: tuple[Fault, ...]
 
 
 def prepared(file: SourceFile) -> SourceFile:
@@ -97,8 +97,10 @@ def _read_all(
     for file in files:
         outcome = file._outcome or _outcome(file)
         parsed += outcome.parsed
-        faults += [_of_another_kind(file, told, line, kind) for told, line in outcome.kinds if kind not in (None, told)]
-        faults += sorted((*outcome.faults, *outcome.doubts * asked), key=lambda fault: fault.line)
+        if kind is not None:
+            faults += [_of_another_kind(file, found, line, kind) for found, line in outcome.kinds if found != kind]
+        strict_faults = outcome.strict_faults if asked else ()
+        faults += sorted((*outcome.faults, *strict_faults), key=lambda fault: fault.line)
     faults += _repeated(parsed)
     if len(parsed) > DOCUMENTS_MAX:
         faults.append(Fault(f"at most {DOCUMENTS_MAX} documents may be given at once, not {len(parsed)}"))
@@ -114,24 +116,25 @@ def require_one(keys: Sequence[Key], if_generation: int | None) -> None:
 
 
 def _outcome(file: SourceFile) -> _Outcome:
+    """Parse one file. On a line that the reader has already rejected, the schema's faults are dropped."""
     reading = _read(file)
     unread = {fault.line for fault in reading.faults}
     parsed: list[ParsedSpec] = []
     faults = list(reading.faults)
     documents = list(_documents(reading))
     for node in documents:
-        spec, wrong = _spec(node)
-        faults += [fault for fault in wrong if fault.line not in unread]
+        spec, schema_faults = _spec(node)
+        faults += [fault for fault in schema_faults if fault.line not in unread]
         if spec:
             parsed.append(ParsedSpec(spec, file.name, node.line, Lines(node)))
     in_order = sorted(faults, key=lambda fault: fault.line)
     kinds = [(_kind(node)[0], node.line) for node in documents if node.shape is Shape.OBJECT]
-    told = tuple((kind, line) for kind, line in kinds if kind)
-    doubts = [fault for node in documents if _kind(node)[0] == "workload" for fault in ambiguous_modes(node)]
-    return _Outcome(tuple(parsed), _in(file, in_order), told, _in(file, doubts))
+    known_kinds = tuple((kind, line) for kind, line in kinds if kind)
+    strict_faults = [fault for node in documents if _kind(node)[0] == "workload" for fault in ambiguous_modes(node)]
+    return _Outcome(tuple(parsed), _with_file(file, in_order), known_kinds, _with_file(file, strict_faults))
 
 
-def _in(file: SourceFile, faults: Sequence[Fault]) -> tuple[Fault, ...]:
+def _with_file(file: SourceFile, faults: Sequence[Fault]) -> tuple[Fault, ...]:
     return tuple(replace(fault, file=file.name) for fault in faults)
 
 
@@ -204,16 +207,19 @@ def spec_of(node: Node) -> Spec:
 def _kind(node: Node) -> tuple[str, Fault | None]:
     """The kind of a document, from `Kind` or else inferred from its fields."""
     fields = {item.name.casefold(): item for item in node.fields}
-    if (said := fields.get("kind")) and said.node.shape is not Shape.NULL:
-        if said.node.string in tuple(Kind):
-            return said.node.string, None
-        return "", Fault("must be group, workload or stack", "Kind", line=said.line)
-    told = {kind: len(keys & fields.keys()) for kind, keys in _FIELDS_BY_KIND.items()}
-    # A Compose file may have a `name` too.
-    if sum(told.values()) == ("name" in fields) and (fault := _of_stack_file(node)):
+    declared = fields.get("kind")
+    if declared and declared.node.shape is not Shape.NULL:
+        if declared.node.string in tuple(Kind):
+            return declared.node.string, None
+        return "", Fault("must be group, workload or stack", "Kind", line=declared.line)
+    matches = {kind: len(keys & fields.keys()) for kind, keys in _FIELDS_BY_KIND.items()}
+    # A Compose file may have a `name` too, so that field alone does not make a spec.
+    spec_fields = sum(matches.values())
+    may_be_stack_file = spec_fields == (1 if "name" in fields else 0)
+    if may_be_stack_file and (fault := _of_stack_file(node)):
         return "", fault
-    if told["group"] != told["workload"]:
-        return max(told, key=lambda kind: told[kind]), None
+    if matches["group"] != matches["workload"]:
+        return max(matches, key=lambda kind: matches[kind]), None
     return "", Fault(_UNKNOWN_KIND, line=node.line)
 
 
@@ -228,17 +234,20 @@ def _of_stack_file(node: Node) -> Fault | None:
 
 
 def _is_like_services(key: str) -> bool:
-    """Other keys of Compose files and workloads, such as `secrets`, must not pass for a misspelling."""
-    known = ("services", "secrets", *(one.replace("_", "") for one in WorkloadDocument.__struct_fields__))
+    """Whether a key is a misspelling of `services`.
+
+    Other keys of Compose files and workloads, such as `secrets`, must not pass for one.
+    """
+    known = ("services", "secrets", *(name.replace("_", "") for name in WorkloadDocument.__struct_fields__))
     return did_you_mean(key, known) == did_you_mean("services", known)
 
 
 def _repeated(parsed: Sequence[ParsedSpec]) -> Iterator[Fault]:
     """Report objects that are defined twice."""
     first: dict[Key, ParsedSpec] = {}
-    for one in parsed:
-        other = first.setdefault(one.spec.key, one)
-        if other is not one:
-            path = "ID" if one.spec.key.kind == "group" else "Name"
-            message = f"{one.spec.key} is written twice: first in {other.file}:{other.line_of(path)}"
-            yield Fault(message, path, one.file, one.line_of(path))
+    for entry in parsed:
+        other = first.setdefault(entry.spec.key, entry)
+        if other is not entry:
+            path = "ID" if entry.spec.key.kind == "group" else "Name"
+            message = f"{entry.spec.key} is written twice: first in {other.file}:{other.line_of(path)}"
+            yield Fault(message, path, entry.file, entry.line_of(path))

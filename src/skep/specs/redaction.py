@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable
 
 WORD_CHARS_MIN = 12
-"""Shorter words are commands and options; join tokens and generated passwords are longer."""
+"""The shortest word that is hidden by itself. Commands and options are shorter; tokens and passwords are longer."""
 LINE_CHARS_MIN = 6
 VALUE_CHARS_MIN = 3
-"""Shorter values, such as `1` and `no`, are found in any text."""
+"""The shortest value that is hidden. Shorter ones, such as `1` and `no`, are found in any text."""
 HIDDEN = "[hidden]"
 
 _TOKEN = re.compile(r"SWMTKN-[\w.-]+")
@@ -39,7 +39,7 @@ def redacted(text: str, scripts: Iterable[str] = (), secrets: Iterable[str] = ()
 
 
 def _without(text: str, part: str) -> str:
-    """Short parts are replaced as whole words only."""
+    """Hide each occurrence of a part in the text. A short part is hidden only as a whole word."""
     if len(part) > VALUE_CHARS_MIN:
         return text.replace(part, HIDDEN)
     return re.sub(rf"(?<!\w){re.escape(part)}(?!\w)", HIDDEN, text)
@@ -54,12 +54,9 @@ def _parts(script: str) -> set[str]:
     long = {word for line in lines for word in _BREAKS.split(line) if len(word) >= WORD_CHARS_MIN}
     values = {value for command in commands for value in _values(command) if len(value) >= VALUE_CHARS_MIN}
     whole = base64.b64encode(script.encode(errors="replace")).decode()
-    return (
-        {whole}
-        | {line for line in lines if len(line) >= LINE_CHARS_MIN}
-        | {w for w in long if not _PLAIN.fullmatch(w)}
-        | values
-    )
+    long_lines = {line for line in lines if len(line) >= LINE_CHARS_MIN}
+    long_words = {word for word in long if not _PLAIN.fullmatch(word)}
+    return {whole} | long_lines | long_words | values
 
 
 def _rewritten(script: str, text: str) -> set[str]:

@@ -55,7 +55,7 @@ def _word_fault(text: str) -> str:
 
 
 def _hostname_fault(name: str) -> str:
-    """The value of a placeholder is not known yet, so it counts as one character."""
+    """Validate a host name. The value of a placeholder is not known yet, so it counts as one character."""
     shortest = re.sub(r"{{[^{}]*}}", "x", name)
     if len(shortest.encode()) > HOSTNAME_MAX:
         return f"must have at most {HOSTNAME_MAX} characters"
@@ -102,7 +102,7 @@ _Limit = Annotated[int, Meta(ge=UNLIMITED, le=INT64_MAX)]
 
 
 class CapabilitiesPart(Properties):
-    """`Capabilities` of each container."""
+    """The Linux capabilities that `Capabilities` adds to each container, and those that it drops."""
 
     add: tuple[_Capability, ...] = ()
     drop: tuple[_Capability, ...] = ()
@@ -138,7 +138,7 @@ Ulimits = dict[_UlimitName, Annotated[UlimitPart, Short(_expand_ulimit)]]
 
 
 class LoggingPart(Properties):
-    """`Logging` of each container."""
+    """The log driver and its options, in `Logging`."""
 
     driver: Word = ""
     options: Options = msgspec.field(default_factory=dict)
@@ -148,12 +148,12 @@ class LoggingPart(Properties):
 
 
 def expand_logging(given: Json) -> object:
-    """The name of a log driver."""
+    """Expand the short form of `Logging`: the name of a log driver."""
     return {"Driver": given} if isinstance(given, str) else given
 
 
 class DnsPart(Properties):
-    """`DNS` of each container."""
+    """The resolver settings of each container, in `DNS`."""
 
     servers: tuple[Address, ...] = ()
     search: tuple[Word, ...] = ()
@@ -164,7 +164,7 @@ class DnsPart(Properties):
 
 
 def expand_dns(given: Json) -> object:
-    """One server, or a list of servers."""
+    """Expand the short form of `DNS`: one server, or a list of servers."""
     return {"Servers": tuple(given) if isinstance(given, list | tuple) else (given,)}
 
 
@@ -189,7 +189,7 @@ ExtraHosts = tuple[Annotated[ExtraHostPart, Short(_expand_extra_host)], ...]
 
 
 class CredentialSpecPart(Properties):
-    """`CredentialSpec` of a Windows container."""
+    """The service account of a Windows container, in `CredentialSpec`."""
 
     config: str = ""
     file: str = ""

@@ -2,6 +2,8 @@
 
 It reports all errors, whereas msgspec stops at the first. Findings have the form of pydantic's errors, so that specs
 and the API's requests share their messages.
+
+`validator` compiles a schema once into nested `Check` functions. A mark is an entry of `Annotated`, such as `Before`.
 """
 
 import math
@@ -82,10 +84,10 @@ def documented(name: str) -> str:
 
 
 Check = Callable[[Any], Any]
-"""Returns the typed value, or raises MismatchError."""
+"""A function that returns the typed value, or raises MismatchError."""
 
 Finding = Mapping[str, Any]
-"""`type` names the rule, `loc` the place, `input` the value, and `ctx` the rule's arguments."""
+"""One validation error. `type` names the rule, `loc` the place, `input` the value, and `ctx` the rule's arguments."""
 
 
 class MismatchError(Exception):
@@ -102,20 +104,26 @@ def _mismatch(rule: str, given: object, **arguments: object) -> MismatchError:
 
 @cache
 def validator(model: type[Properties]) -> Check:
-    """Converts a dict with documented names to a `model`."""
-    fields = [(one.name, documented(one.name), _check(one.type), one.required) for one in msgspec.structs.fields(model)]
+    """Build the check that converts a dict with documented names to a `model`."""
+    fields = [
+        (field.name, documented(field.name), _check(field.type), field.required)
+        for field in msgspec.structs.fields(model)
+    ]
 
     def check(given: Any) -> Properties:
         _typed(dict, "dict_type", given)
-        wanted = [field for field in fields if field[3] or field[1] in given]
-        values = _all([(key, inner if key in given else _missing, given.get(key)) for _, key, inner, _ in wanted])
-        return model(**{field[0]: value for field, value in zip(wanted, values, strict=True)})
+        wanted = [(name, key, inner) for name, key, inner, is_required in fields if is_required or key in given]
+        values = _all([(key, inner if key in given else _missing, given.get(key)) for _, key, inner in wanted])
+        return model(**{name: value for (name, _, _), value in zip(wanted, values, strict=True)})
 
     return check
 
 
 def _check(annotation: object) -> Check:
-    """Limits apply to the bare type. Each other mark wraps all earlier ones."""
+    """Build the check for an annotation.
+
+    Limits apply to the bare type. Each other mark wraps all earlier ones.
+    """
     base, *marks = get_args(annotation) if get_origin(annotation) is Annotated else (annotation,)
     check = _unmarked(base)
     for limits in (mark for mark in marks if isinstance(mark, msgspec.Meta)):
@@ -129,6 +137,7 @@ def _check(annotation: object) -> Check:
 
 
 def _unmarked(annotation: Any) -> Check:
+    """Build the check for a type without marks."""
     origin = get_origin(annotation)
     args = get_args(annotation)
     if origin in (Union, UnionType):
@@ -180,6 +189,7 @@ def _missing(given: None) -> None:
 
 
 def _either(choices: list[Check], given: Any) -> Any:
+    """Return the result of the first check that passes, or raise the findings of the last."""
     for choice in choices[:-1]:
         with suppress(MismatchError):
             return choice(given)
@@ -187,13 +197,13 @@ def _either(choices: list[Check], given: Any) -> Any:
 
 
 def _items(item: Check, given: Any) -> tuple[object, ...]:
-    return tuple(_all([(index, item, one) for index, one in enumerate(_typed(tuple, "tuple_type", given))]))
+    return tuple(_all([(index, item, value) for index, value in enumerate(_typed(tuple, "tuple_type", given))]))
 
 
 def _entries(key: Check, item: Check, given: Any) -> dict[object, object]:
     entries = _typed(dict, "dict_type", given).items()
-    both = _all([part for name, one in entries for part in ((name, key, name), (name, item, one))])
-    return dict(zip(both[::2], both[1::2], strict=True))
+    both = _all([part for name, value in entries for part in ((name, key, name), (name, item, value))])
+    return dict(zip(both[::2], both[1::2], strict=True))  # keys and values alternate
 
 
 def _all(parts: list[tuple[str | int, Check, object]]) -> list[object]:
@@ -211,7 +221,7 @@ def _all(parts: list[tuple[str | int, Check, object]]) -> list[object]:
 
 
 def _limited(limits: msgspec.Meta, check: Check, given: Any) -> Any:
-    """A list that is too long gets no findings for its items."""
+    """Apply `check` and the limits of a `Meta`. A list that is too long gets no findings for its items."""
     if limits.max_length is not None and isinstance(given, str | tuple | dict) and len(given) > limits.max_length:
         raise _mismatch("too_long", given, max_length=limits.max_length)
     value = check(given)
@@ -227,6 +237,7 @@ def _limited(limits: msgspec.Meta, check: Check, given: Any) -> Any:
 
 
 def _converted(mark: Before | After | Around, check: Check, given: Any) -> Any:
+    """Apply `check` and a mark's conversion, in the mark's order. A ValueError becomes a finding."""
     try:
         if isinstance(mark, Around):
             return mark.convert(given, check)

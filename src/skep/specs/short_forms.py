@@ -34,7 +34,6 @@ _CONSTRAINT = re.compile(r"\s*([a-zA-Z_][-a-zA-Z0-9_.]*)\s*(==|!=)\s*(\S(?:.*\S)
 _CONSTRAINT_KEYS = re.compile(
     r"node\.(?:id|ip|hostname|role|platform\.os|platform\.arch)|(?:node|engine)\.labels\.[-a-z0-9_.]+", re.IGNORECASE
 )
-_LABELS_OF_OTHERS = ("skep.", "com.docker.")
 _LABEL_OF_STATE = "swarm.cluster.state"
 
 VARIABLE = re.compile(r"[^=\0]+")
@@ -88,9 +87,9 @@ def label_fault(name: str) -> str:
     """Validate the name of a workload's label."""
     if not name:
         return "a label needs a name"
-    if name.startswith(_LABELS_OF_OTHERS[0]) or name == _LABEL_OF_STATE:
+    if name.startswith("skep.") or name == _LABEL_OF_STATE:
         return "is reserved for skep"
-    if name.startswith(_LABELS_OF_OTHERS[1]):
+    if name.startswith("com.docker."):
         return "is reserved for Docker"
     return ""
 
@@ -119,7 +118,7 @@ _MOUNT_FLAGS = {"ro": True, "rw": False}
 
 
 def words(given: Json) -> object:
-    """`sleep "1 h"` as a shell would split it."""
+    """Split a command such as `sleep "1 h"` as a shell would."""
     if not isinstance(given, str):
         return given
     if len(given) > LINE_MAX:
@@ -131,7 +130,7 @@ def words(given: Json) -> object:
 
 
 def port(given: Json) -> object:
-    """`80`, `8080:80` or `8080:80/udp`."""
+    """Expand a port: `80`, `8080:80` or `8080:80/udp`."""
     if isinstance(given, int) and not isinstance(given, bool):
         return {"Target": given}
     if not isinstance(given, str):
@@ -145,7 +144,7 @@ def port(given: Json) -> object:
 
 
 def mount(given: Json) -> object:
-    """`/data`, `volume:/data`, `/directory:/data:ro`."""
+    """Expand a mount: `/data`, `volume:/data` or `/directory:/data:ro`."""
     if not isinstance(given, str):
         return given
     parts = given.split(":")
@@ -157,40 +156,41 @@ def mount(given: Json) -> object:
 
 
 def file_ref(given: Json) -> object:
-    """The name of a secret or config."""
+    """Expand the bare name of a secret or config."""
     return {"Source": given} if isinstance(given, str) else given
 
 
 def network(given: Json) -> object:
-    """The name of a network."""
+    """Expand the bare name of a network."""
     if isinstance(given, str) and (message := network_fault(given)):
         raise ValueError(message)
     return {"Name": given} if isinstance(given, str) else given
 
 
 def restart(given: Json) -> object:
-    """The policy alone."""
+    """Expand a bare restart policy."""
     return {"Policy": given} if isinstance(given, str) else given
 
 
 def health_test(given: Json) -> object:
-    """A shell command, or NONE in upper or lower case, as in a Dockerfile."""
+    """Expand a health test: a shell command, or NONE in upper or lower case, as in a Dockerfile."""
     if not isinstance(given, str):
         return given
     return ("NONE",) if given.strip().upper() == "NONE" else ("CMD-SHELL", given)
 
 
 def env(given: Json) -> object:
-    """`[NAME=value]`."""
+    """Expand a list of `NAME=value` to a map."""
     return _pairs(given, "must look like NAME=value", bare=False)
 
 
 def labels(given: Json) -> object:
-    """`[name=value]`, or a name alone for an empty value."""
+    """Expand a list of `name=value` to a map. A name alone has an empty value."""
     return _pairs(given, "must look like name=value", bare=True)
 
 
 def _pairs(given: Json, wanted: str, *, bare: bool) -> object:
+    """Expand a list of pairs. `wanted` is the message for a bad item, and `bare` allows a name without `=`."""
     if not isinstance(given, Sequence) or isinstance(given, str):
         return given
     pairs: dict[str, str] = {}

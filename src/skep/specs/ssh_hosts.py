@@ -25,7 +25,11 @@ def login_fault(name: str) -> str:
         target = login_target(name)
     except ValueError:
         return "must be [USER@]HOST[:PORT], where HOST may be a name from the SSH config"
-    is_plain = all(one.isalnum() or one in "._-:" for one in target.host) and not target.path and "?" not in name
+    is_plain = (
+        all(character.isalnum() or character in "._-:" for character in target.host)
+        and not target.path
+        and "?" not in name
+    )
     return _user_fault(target.user) if is_plain else "must be [USER@]HOST[:PORT], without spaces or a path"
 
 
@@ -55,7 +59,9 @@ class SshProperties(Properties):
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         names = given.get("Hosts")
-        for address in names if isinstance(names, Mapping) else ():
+        if not isinstance(names, Mapping):
+            return
+        for address in names:
             if why := address_fault(str(address)):
                 yield Fault(why, f"Hosts.{address}")
 

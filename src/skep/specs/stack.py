@@ -47,7 +47,9 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
 
 
 def _service(service: StackService) -> JsonObject:
-    dependencies = {one.service: {"Condition": one.condition, "Required": one.required} for one in service.depends_on}
+    dependencies = {
+        need.service: {"Condition": need.condition, "Required": need.required} for need in service.depends_on
+    }
     options = options_document(service.options)
     return _nonempty(Spec=service.body, DependsOn=dependencies, EngineOnly=service.engine_only, Options=options)
 
@@ -61,16 +63,19 @@ def options_document(options: ServiceOptions) -> JsonObject:
 
 
 def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = None) -> dict[str, str]:
-    """A service's part in the stack's set, for plans and histories. `hide` replaces the commands."""
+    """A service's settings for the stack's backups, for plans and histories. `hide` replaces the commands."""
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
-    shown |= {"DumpOf": options.dump_of} if options.dump_of else {}
+    if options.dump_of:
+        shown["DumpOf"] = options.dump_of
     return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:
     """The reverse of `options_document`. It validates nothing."""
-    values: dict[str, Any] = {name: tuple(one) if isinstance(one, list) else one for name, one in document.items()}
-    values["Backups"] = tuple((volume, policy_from(one)) for volume, one in sorted(document.get("Backups", {}).items()))
+    values: dict[str, Any] = {name: tuple(part) if isinstance(part, list) else part for name, part in document.items()}
+    values["Backups"] = tuple(
+        (volume, policy_from(part)) for volume, part in sorted(document.get("Backups", {}).items())
+    )
     values["Whiles"] = tuple(sorted(document.get("Whiles", {}).items()))
     return ServiceOptions(**{_OPTIONS[name].name: value for name, value in values.items()})
 
@@ -87,6 +92,6 @@ def _nonempty(**values: Json) -> JsonObject:
 
 
 def _sorted(value: Json) -> Json:
-    """The library is five times as fast as a walk in Python."""
+    """The value with the keys of all objects sorted. A round trip through JSON is five times as fast as a walk."""
     in_order: Json = json.loads(json.dumps(value, ensure_ascii=False, sort_keys=True, default=dict))
     return in_order

@@ -88,7 +88,7 @@ _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 def file_key(field: str) -> str:
     """The key for a field, such as `healthcheck.start_period`. Empty if stack files have none."""
-    known = max((one for one in _KEYS if f"{field}.".startswith(f"{one}.")), key=len, default="")
+    known = max((prefix for prefix in _KEYS if f"{field}.".startswith(f"{prefix}.")), key=len, default="")
     if not (key := _KEYS.get(known)):
         return ""
     rest = field.removeprefix(known)

@@ -56,7 +56,7 @@ class DependencyPart(Properties):
 
 
 class OptionsPart(Properties):
-    """`Options` of a service."""
+    """A service's `x-skep` settings, in `Options`. The fields are in the order of `ServiceOptions`."""
 
     leave: tuple[LeftField, ...] = ()
     rollback: Literal["restore", "keep"] = "restore"
@@ -116,7 +116,7 @@ class DataPart(Properties):
 
 
 class StackDocument(Properties):
-    """A stack."""
+    """A stack in a request or in the store."""
 
     kind: Literal["stack"]
     name: Name
@@ -152,7 +152,9 @@ def read_stack_document(node: Node) -> tuple[StackSpec | None, list[Fault]]:
     if message := string_fault(compact(stored_document(spec))):  # later checks could not encode it
         return None, [Fault(message, line=node.line)]
     faults = [*_body_faults(spec, sorted(document.networks)), *_dependency_faults(spec.contents)]
-    return (None, prefixed(faults, "", line=Lines(node).of)) if faults else (spec, [])
+    if faults:
+        return None, prefixed(faults, "", line=Lines(node).of)
+    return spec, []
 
 
 def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
@@ -188,7 +190,7 @@ def _workload_faults(service: StackService, stack: StackSpec, path: str) -> list
 
 
 def _identity_faults(body: JsonObject, name: str, stack: str, path: str) -> Iterator[Fault]:
-    """skep finds a stack's objects by their name and label."""
+    """Check the name and the stack's label in a body, because skep finds a stack's objects by them."""
     if body.get("Name") != name:
         yield Fault(f"must be {name}", f"{path}.Name")
     if value_at(body, "Labels", NAMESPACE_LABEL) != stack:

@@ -8,7 +8,7 @@ import json
 import math
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import TypeVar, get_args
+from typing import Literal, TypeVar, get_args
 
 from skep.model.engine import is_global, is_job
 from skep.model.errors import Fault, InvalidError
@@ -95,12 +95,16 @@ def workload_of(
         replicas_per_run=service.options.replicas_per_run,
         stack=StackOrigin(stack, service.name, body, resolve_image, service.engine_only, service.options),
     )
-    spec = replace(spec, go_templates=True) if go_template_fields(spec) else spec
+    if go_template_fields(spec):
+        spec = replace(spec, go_templates=True)
     return _with_engine_fields(spec, service.engine_only) if service.engine_only else spec
 
 
 def _with_engine_fields(spec: WorkloadSpec, fields: JsonObject) -> WorkloadSpec:
-    """`Mounts` are added to those of the body. `Ports` and `Networks` replace them."""
+    """Add the fields that only a plain Engine supports.
+
+    `Mounts` are added to those of the body. `Ports` and `Networks` replace them.
+    """
     fields = {name: value for name, value in fields.items() if name not in (UNSUPPORTED, CREATED_SOURCES)}
     if unknown := [name for name in fields if name not in _ENGINE_ONLY]:
         raise InvalidError([Fault(f"unknown field; valid fields are {', '.join(_ENGINE_ONLY)}", n) for n in unknown])
@@ -215,7 +219,10 @@ def _files(container: Json, kind: str) -> Iterator[FileRef]:
 
 
 def _credential_spec(container: Json) -> CredentialSpec:
-    """The name of its config is in a `Runtime` reference. The credential spec itself may hold an ID."""
+    """The container's credential spec.
+
+    The name of its config is in a `Runtime` reference. The credential spec itself may hold an ID.
+    """
     given = value_at(container, "Privileges", "CredentialSpec")
     names = (_text(one, "ConfigName") for one in list_at(container, "Configs") if value_at(one, "Runtime") is not None)
     return CredentialSpec(next(names, _text(given, "Config")), _text(given, "File"), _text(given, "Registry"))
@@ -225,17 +232,18 @@ def _credential_spec(container: Json) -> CredentialSpec:
 
 
 def _count(mode: Json) -> int:
+    """The number of replicas, or of a job's completions."""
     concurrent = _number(mode, "ReplicatedJob", "MaxConcurrent", default=1)
     completions = _number(mode, "ReplicatedJob", "TotalCompletions", default=concurrent)
     return _number(mode, "Replicated", "Replicas", default=completions)
 
 
 def _port(port: Json) -> Port:
-    protocol = _text(port, "Protocol").lower()
+    protocols: tuple[Literal["tcp", "udp", "sctp"], ...] = ("tcp", "udp", "sctp")
     return Port(
         target=_number(port, "TargetPort"),
         published=_number(port, "PublishedPort"),
-        protocol="udp" if protocol == "udp" else "sctp" if protocol == "sctp" else "tcp",
+        protocol=_choice(port, "Protocol", protocols) or "tcp",
         mode="host" if _text(port, "PublishMode").lower() == "host" else "ingress",
     )
 
@@ -259,7 +267,7 @@ def _resources(resources: Json) -> Resources:
 
 
 def _restart(policy: Json, *, is_job: bool) -> Restart:
-    """Without a window, Swarm never resets the attempts."""
+    """The restart settings for a `RestartPolicy`. Without a window, Swarm never resets the attempts."""
     condition = _text(policy, "Condition")
     attempts = _number(policy, "MaxAttempts")
     delay_s = _seconds(policy, "Delay")
@@ -272,7 +280,10 @@ def _restart(policy: Json, *, is_job: bool) -> Restart:
 
 
 def _updating(config: Json, *, is_job: bool = False) -> Rolling:
-    """Docker has no progress deadline, so the deadline is extended if the waits would use up most of it."""
+    """The rollout settings for an `UpdateConfig`.
+
+    Docker has no progress deadline, so the deadline is extended if the waits would use up most of it.
+    """
     delay_s = _seconds(config, "Delay") or None
     monitor_s = _seconds(config, "Monitor") or None
     ratio = value_at(config, "MaxFailureRatio")
@@ -288,7 +299,10 @@ def _updating(config: Json, *, is_job: bool = False) -> Rolling:
 
 
 def _rollback(body: JsonObject) -> Rollback | None:
-    """A workload without Rollback uses its update settings, whereas Docker uses the defaults."""
+    """The rollback settings, or None if the body has neither an `UpdateConfig` nor a `RollbackConfig`.
+
+    A workload without Rollback uses its update settings, whereas Docker uses the defaults.
+    """
     if not body.get("UpdateConfig") and not body.get("RollbackConfig"):
         return None
     pace = _updating(body.get("RollbackConfig"))
@@ -315,7 +329,7 @@ def _texts(parent: Json, *path: str) -> tuple[str, ...]:
 
 
 def _pairs(parent: Json, *path: str) -> Pairs:
-    """Sorted, because the order of keys is not stored."""
+    """The string entries of an object. They are sorted, because the order of keys is not stored."""
     return tuple(sorted((name, value) for name, value in object_at(parent, *path).items() if isinstance(value, str)))
 
 

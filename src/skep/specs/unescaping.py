@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 READINGS_MAX = 64
-"""Each layer of quoting multiplies the ways to read a text. The errors of engines have fewer than ten."""
+"""The most ways to read a text. Each layer of quoting multiplies them. Errors of engines have fewer than ten."""
 
 _CONTROLS = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 
 def _after_backslash(escape: str) -> str:
+    """Decode one backslash escape, or a run of numeric ones."""
     if len(escape) == len("\\n"):
         return _CONTROLS.get(escape[1], escape[1])
     if escape[1] == "x":
@@ -30,7 +31,7 @@ _DIALECTS: tuple[tuple[re.Pattern[str], Callable[[str], str]], ...] = (
     (re.compile(r"""'\\''|'"'"'"""), lambda escape: "'"),
     (re.compile(r'{{"{{"}}'), lambda escape: "{{"),
 )
-"""Go, JSON and Python; URLs; forms; HTML and XML; shells; Go templates."""
+"""The pattern and decoder of escapes in: Go, JSON and Python; URLs; forms; HTML and XML; shells; Go templates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,7 @@ def readings(text: str) -> list[Reading]:
     """The text itself, and each result of undoing layers of quoting. Empty if there are more than READINGS_MAX."""
     found = [Reading(text, range(len(text) + 1))]
     known = {text}
-    for reading in found:
+    for reading in found:  # the list grows, so each new reading is unquoted in turn
         for escapes, meaning in _DIALECTS:
             if escapes.search(reading.text) and (undone := _undone(reading, escapes, meaning)).text not in known:
                 known.add(undone.text)
@@ -56,12 +57,14 @@ def readings(text: str) -> list[Reading]:
 
 
 def _undone(reading: Reading, escapes: re.Pattern[str], meaning: Callable[[str], str]) -> Reading:
+    """Undo one layer of one kind of quoting."""
     parts: list[str] = []
     places: list[int] = []
     end = 0
     for escape in escapes.finditer(reading.text):
         meant = meaning(escape[0])
         parts += (reading.text[end : escape.start()], meant)
-        places += (*reading.places[end : escape.start()], *[reading.places[escape.start()]] * len(meant))
+        places += reading.places[end : escape.start()]
+        places += [reading.places[escape.start()]] * len(meant)  # all decoded characters point at the escape
         end = escape.end()
     return Reading("".join((*parts, reading.text[end:])), [*places, *reading.places[end:]])

@@ -8,14 +8,14 @@ from skep.model.stack import ServiceOptions
 from skep.model.urls import without_query
 
 URL_MAX = 2000
-"""Characters. Proxies and browsers accept this many."""
+"""The longest URL, in characters. Proxies and browsers accept this many."""
 
 CA_KIB_MAX = 64
-"""The certificates are stored with each revision. This is room for about 30."""
+"""The size limit of the certificates, which are stored with each revision. This is room for about 30."""
 
 STATUS_MIN = 200
 STATUS_MAX = 499
-"""A proxy answers with 5xx for a service that it cannot reach."""
+"""The highest status that may be expected. A proxy answers with 5xx for a service that it cannot reach."""
 
 _AUTHORITY = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*\.?)(?::[0-9]+)?")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----", re.ASCII)
@@ -41,6 +41,7 @@ def address_fault(address: str) -> str:
 
 
 def _split(url: str) -> SplitResult | None:
+    """The parts of a URL, or None if its host or port is invalid."""
     try:
         parts = urlsplit(url)
         (parts.hostname or "").encode("idna")

@@ -41,13 +41,13 @@ from skep.specs.short_forms import duplicates, image_fault, name_fault
 # --- File modes of secrets and configs
 
 OCTAL = re.compile(r"0?o?[0-7]{3,4}")
-"""`0o400`, `0400`, `400`, as text."""
+"""A file mode as octal text: `0o400`, `0400` or `400`."""
 
 _BARE = re.compile(r"[1-7]?([4-7])([0145-7])([0145-7])")
 """Digits that are a usual mode when they are read as octal."""
 
 _DECIMAL = frozenset({0o776, 0o777})
-"""Written in decimal, 510 and 511: the only such modes whose digits are a usual octal mode as well."""
+"""Exceptions to `_BARE`: 510 and 511 are decimal spellings of modes, although their digits are usual in octal too."""
 
 _FILES = ("secrets", "configs", "mounts")
 
@@ -91,11 +91,15 @@ def _ambiguous(item: Node, path: str) -> Iterator[Fault]:
 
 
 def _is_meant_as_octal(text: str) -> bool:
+    """Whether the digits, read as octal, are a usual mode, whose rights shrink from the owner to the others."""
     match = _BARE.fullmatch(text)
     if match is None or int(text) in _DECIMAL:
         return False
     owner, group, others = (int(digit) for digit in match.groups())
-    return group | owner == owner and (others | group == group or (not group and others in (4, owner & 5)))
+    owner_covers_group = group | owner == owner
+    group_covers_others = others | group == group
+    skips_group = not group and others in (4, owner & 5)  # as in 604 and 705
+    return owner_covers_group and (group_covers_others or skips_group)
 
 
 # --- Sizes and durations
@@ -168,9 +172,9 @@ def schedule_faults(given: Mapping[str, object], field: str = "Schedule") -> Ite
     """Check a schedule in its `Timezone`."""
     schedule = given.get(field)
     timezone = given.get("Timezone")
-    if isinstance(schedule, str) and (
-        message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
-    ):
+    if not isinstance(schedule, str):
+        return
+    if message := schedule_fault(schedule, timezone if isinstance(timezone, str) else ""):
         yield Fault(message, field)
 
 
@@ -207,13 +211,13 @@ def _fault(details: Finding) -> Fault:
 def error_message(details: Finding) -> str:
     """The message for one finding or pydantic error, to be printed after the path."""
     if words := _WANTED.get(details["type"]):
-        return f"must be {words}, not {_found(details['input'])}{_hint(details)}"
+        return f"must be {words}, not {_type_name(details['input'])}{_hint(details)}"
     if make := _MESSAGES.get(details["type"]):
         return make(details)
     return str(details["msg"])
 
 
-def _found(given: object) -> str:
+def _type_name(given: object) -> str:
     for shape, classes in _SHAPES.items():
         if isinstance(given, classes):
             return shape
@@ -232,7 +236,7 @@ def _at_least(details: Finding) -> str:
 
 def _one_of(details: Finding) -> str:
     given = details["input"]
-    shown = f'"{given}"' if isinstance(given, str) and len(given) <= 40 else _found(given)
+    shown = f'"{given}"' if isinstance(given, str) and len(given) <= 40 else _type_name(given)
     return f"must be {details['ctx']['expected'].replace(chr(39), '')}, not {shown}"
 
 
@@ -253,7 +257,7 @@ _SHAPES: Mapping[str, tuple[type, ...]] = {
     Shape.OBJECT: (Mapping,),
     Shape.LIST: (tuple, list),
 }
-"""In this order: a bool is an int, too."""
+"""The name of each type in messages. The order matters, because a bool is an int too."""
 
 _WANTED = {
     "string_type": Shape.STRING,
@@ -286,8 +290,10 @@ _MESSAGES: Mapping[str, Callable[[Finding], str]] = {
 
 
 def listed(names: Sequence[str]) -> str:
-    """`A, B and C`."""
-    return " and ".join(part for part in (", ".join(names[:-1]), names[-1]) if part) if names else ""
+    """Join names as in `A, B and C`."""
+    if not names:
+        return ""
+    return " and ".join(part for part in (", ".join(names[:-1]), names[-1]) if part)
 
 
 # --- Binding a tree to a schema
@@ -354,7 +360,13 @@ _NATIVE = {tuple: Shape.LIST, dict: Shape.OBJECT}
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """The structure that a field's annotation declares: a nested schema, a collection or a scalar."""
+    """The structure that a field's annotation declares: a nested schema, a collection or a scalar.
+
+    model: the nested schema, if any.
+    inner: the form of a collection's items.
+    native: the shape of the long form. A value of any other shape is given to `short`, if that is set.
+    opaque: any JSON value is accepted, and kept as text.
+    """
 
     model: "type[Properties] | None" = None
     inner: "Form | None" = None
@@ -414,35 +426,40 @@ def bind(node: Node, model: type[M], *, lenient: bool = False) -> tuple[M | None
         bound = validator(model)(data)
     except MismatchError as error:
         known = {fault.path for fault in faults} | set(binder.unusable)
-        faults = faults + [fault for fault in faults_of(error) if not _below(fault.path, known)]
+        faults = faults + [fault for fault in faults_of(error) if not _is_covered(fault.path, known)]
     known = {fault.path for fault in faults}
-    faults = faults + [fault for fault in binder.between if not _below(fault.path, known)]
+    faults = faults + [fault for fault in binder.cross_field_faults if not _is_covered(fault.path, known)]
     lines = Lines(node)
-    placed = sorted((_placed(fault, lines) for fault in faults), key=lambda fault: fault.line)
+    placed = sorted((_with_line(fault, lines) for fault in faults), key=lambda fault: fault.line)
     return (None if placed else bound), placed
 
 
-def _placed(fault: Fault, lines: Lines) -> Fault:
+def _with_line(fault: Fault, lines: Lines) -> Fault:
     return fault if fault.line else replace(fault, line=lines.of(fault.path))
 
 
-def _below(path: str, known: set[str]) -> bool:
+def _is_covered(path: str, known: set[str]) -> bool:
     """Whether this path or one of its parents already has a fault."""
     return path in known or any(path[:end] in known for end in ends(path))
 
 
 class _Binder:
-    """Converts a tree to a validator's input, and collects the faults that only the tree shows."""
+    """Converts a tree to a validator's input, and collects the faults that only the tree shows.
+
+    faults: unknown fields, duplicate keys and invalid short forms.
+    cross_field_faults: those of the schemas' `check` methods. `bind` drops them where a field has a fault of its own.
+    unusable: the paths of the short forms that could not be expanded.
+    """
 
     def __init__(self, lenient: bool) -> None:
         self._lenient = lenient
         self.faults: list[Fault] = []
-        self.between: list[Fault] = []
+        self.cross_field_faults: list[Fault] = []
         self.unusable: list[str] = []
 
     def bind(self, form: Form, node: Node, path: Path) -> object:
         if form.opaque:
-            self._distinct(node, path)
+            self._report_nested_duplicates(node, path)
             return raw(node).decode()
         if form.short and node.shape is not form.native:
             return self._expanded(form, form.short, node, path)
@@ -450,17 +467,17 @@ class _Binder:
             return self._model(form.model, node, path)
         if form.inner and node.shape is form.native:
             return self._collection(form.inner, node, path)
-        self._distinct(node, path)
+        self._report_nested_duplicates(node, path)
         given = value(node)
         is_quoted = form.quoted and not self._lenient and isinstance(given, str) and form.quoted.fullmatch(given)
         return json.loads(str(given)) if is_quoted else given
 
     def _expanded(self, form: Form, short: Short, node: Node, path: Path) -> object:
-        self._distinct(node, path)
+        self._report_nested_duplicates(node, path)
         try:
             full = short.expand(value(node))
             if form.model and isinstance(full, Mapping):
-                self.between += prefixed(form.model.check(full), path)
+                self.cross_field_faults += prefixed(form.model.check(full), path)
             return full
         except InvalidError as error:
             self.faults += prefixed(error.faults, path)
@@ -472,12 +489,12 @@ class _Binder:
     def _collection(self, inner: Form, node: Node, path: Path) -> object:
         if node.shape is Shape.LIST:
             return tuple(self.bind(inner, item, under(path, index)) for index, item in enumerate(node.items))
-        self._twice(node, path, lambda name: name)
+        self._report_duplicates(node, path, lambda name: name)
         return {item.name: self.bind(inner, item.node, under(path, item.name)) for item in node.fields}
 
     def _model(self, model: type[Properties], node: Node, path: Path) -> object:
         known = _field_names(model)
-        self._twice(node, path, lambda name: _spelled(known, name), fold=True)
+        self._report_duplicates(node, path, lambda name: _spelled(known, name), fold=True)
         if not self._lenient:
             self.faults += _unknown(model, [item for item in node.fields if item.name.casefold() not in known], path)
         data: dict[str, object] = {}
@@ -489,25 +506,28 @@ class _Binder:
             alias = documented(name)
             if item.node.shape is not Shape.NULL or form.opaque:
                 data[alias] = self.bind(form, item.node, under(path, alias))
-        self.between += prefixed(model.check(data), path)
+        self.cross_field_faults += prefixed(model.check(data), path)
         return data
 
-    def _twice(self, node: Node, path: Path, spelled: Callable[[str], str], *, fold: bool = False) -> None:
+    def _report_duplicates(self, node: Node, path: Path, spelled: Callable[[str], str], *, fold: bool = False) -> None:
+        """Report the keys that an object has twice. `spelled` gives a key's name in paths, and `fold` ignores case."""
+        if self._lenient:
+            return
         seen: dict[str, Field] = {}
-        for item in () if self._lenient else node.fields:
+        for item in node.fields:
             first = seen.setdefault(item.name.casefold() if fold else item.name, item)
             if first is not item:
                 also = f", as {first.name}" if first.name != item.name else ""
                 place = f" (first on line {first.line}{also})" if first.line else ""
                 self.faults.append(Fault(f"is written twice{place}", under(path, spelled(item.name)), "", item.line))
 
-    def _distinct(self, node: Node, path: Path) -> None:
+    def _report_nested_duplicates(self, node: Node, path: Path) -> None:
         """Report duplicate keys anywhere in a subtree that has no schema."""
-        self._twice(node, path, lambda name: name)
+        self._report_duplicates(node, path, lambda name: name)
         for item in node.fields:
-            self._distinct(item.node, under(path, item.name))
+            self._report_nested_duplicates(item.node, under(path, item.name))
         for index, child in enumerate(node.items):
-            self._distinct(child, under(path, index))
+            self._report_nested_duplicates(child, under(path, index))
 
 
 @cache

@@ -86,7 +86,7 @@ from skep.specs.validation import (
 # --- Rollout settings
 
 _PERCENT = re.compile(r"(100|[1-9]?[0-9])%")
-_NONE = (0, "0%")
+_ZERO = (0, "0%")
 
 PROGRESS_DEADLINE_S = Rolling().progress_deadline_s
 
@@ -108,7 +108,7 @@ def amount_of(what: str) -> Before:
 
 def both_zero(given: Mapping[str, object]) -> Iterator[Fault]:
     """Reject limits under which a rollout could never replace a member."""
-    if given.get("MaxSurge") in _NONE and given.get("MaxUnavailable") in _NONE:
+    if given.get("MaxSurge") in _ZERO and given.get("MaxUnavailable") in _ZERO:
         yield Fault("MaxSurge and MaxUnavailable can't both be 0: nothing could ever be replaced")
 
 
@@ -138,7 +138,7 @@ _ALTERNATIVES = {("Parallelism", "Order"): ("MaxSurge", "MaxUnavailable"), ("Del
 
 
 class RollingPart(Properties):
-    """`Updating` of a workload."""
+    """The rollout settings in a workload's `Updating`."""
 
     max_surge: Containers | None = None
     max_unavailable: Containers | None = None
@@ -153,10 +153,14 @@ class RollingPart(Properties):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        """With a MinReady of ProgressDeadline or more, every rollout would miss its deadline."""
+        """Reject limits that allow no rollout, and Docker's settings together with those that they replace.
+
+        With a MinReady of ProgressDeadline or more, every rollout would miss its deadline.
+        """
         yield from both_zero(given)
+        deadline_s = _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S)
         for field in ("MinReady", "Delay", "Monitor"):
-            if 0 < _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S) <= _seconds(given, field, 0.0):
+            if 0 < deadline_s <= _seconds(given, field, 0.0):
                 yield Fault("must be shorter than ProgressDeadline (default 10m)", field)
         for fields, others in _ALTERNATIVES.items():
             if not given.keys().isdisjoint(others):
@@ -179,7 +183,7 @@ class RollingPart(Properties):
 
 
 class RollbackPart(Properties):
-    """`Rollback`: the pace of an automatic rollback."""
+    """The pace of an automatic rollback, in `Rollback`."""
 
     parallelism: Count = 1
     order: Order = "stop-first"
@@ -195,7 +199,7 @@ class RollbackPart(Properties):
 
 
 def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float:
-    """An invalid duration counts as the default. Its own validator reports it."""
+    """The duration in a field. An invalid one counts as the default, because its own validator reports it."""
     try:
         read = duration_s(given.get(field, default_s))
     except ValueError:
@@ -204,18 +208,24 @@ def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float
 
 
 def faults_of_jobs(updating: object, policy: object) -> Iterator[Fault]:
-    """A job serves no traffic, so a pause or rollback has nothing to protect. Its failures are only reported."""
+    """Reject a `FailureAction` other than continue for a job.
+
+    A job serves no traffic, so a pause or rollback has nothing to protect. Its failures are only reported.
+    """
     if isinstance(updating, Mapping) and updating.get("FailureAction", "continue") != "continue":
         yield Fault(f"must be continue for a job (Restart {policy})", "Updating.FailureAction")
 
 
 def faults_of_global(updating: object) -> Iterator[Fault]:
-    """With `Mode: global`, an engine never runs a second replica, not even during a rollout."""
+    """Reject rollout limits that need a surge in a global workload.
+
+    With `Mode: global`, an engine never runs a second replica, not even during a rollout.
+    """
     if not isinstance(updating, Mapping):
         return
-    if updating.get("MaxSurge", 0) not in _NONE:
+    if updating.get("MaxSurge", 0) not in _ZERO:
         yield Fault("must be 0 with Mode global: each node runs one replica", "Updating.MaxSurge")
-    if updating.get("MaxUnavailable") in _NONE:
+    if updating.get("MaxUnavailable") in _ZERO:
         yield Fault("must be at least 1 with Mode global: each node runs one replica", "Updating.MaxUnavailable")
 
 
@@ -224,9 +234,9 @@ def faults_of_global(updating: object) -> Iterator[Fault]:
 MEMORY_MIN = 4 * 1024 * 1024
 """SwarmKit refuses a smaller limit or reservation (validateResources)."""
 
+# SwarmKit's bounds: at least 1e6 nano-CPUs, and nano-CPUs are a signed 64-bit number.
 CPUS_MIN = 0.001
 CPUS_MAX = 9_000_000
-"""SwarmKit's bounds: at least 1e6 nano-CPUs, and nano-CPUs are a signed 64-bit number."""
 
 _SPREAD = re.compile(r"(node|engine)\.labels\.\S+", re.IGNORECASE)
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
@@ -240,11 +250,11 @@ DURATION_MIN_S = 0.001
 """The shortest health check duration that the engine accepts. 0 selects its default."""
 
 RESTARTS_MAX = 10_000
-"""A month of attempts at the longest back-off of five minutes. 0 means unlimited."""
+"""The highest `MaxAttempts`: a month of attempts at the longest back-off of five minutes. 0 means unlimited."""
 
 RESTART_WINDOW_S = Restart().window_s
 WINDOW_MIN_S = 1.0
-"""A shorter run does not count as a successful start."""
+"""The shortest restart window. A shorter run does not count as a successful start."""
 
 INHERIT = ("INHERIT",)
 """The health test that keeps the test of the image."""
@@ -411,7 +421,7 @@ def _source_faults(type_: object, source: str) -> Iterator[Fault]:
 
 
 def _volume_name_faults(given: Mapping[str, object]) -> Iterator[Fault]:
-    """Only a Swarm can evaluate a name with a Go template."""
+    """Check the names of volumes. Names with a Go template are skipped, because only a Swarm can evaluate them."""
     for index, mount in enumerate(objects(given, "Mounts")):
         source = mount.get("Source")
         if not source or not isinstance(source, str) or (given.get("GoTemplates") and "{{" in source):
@@ -438,7 +448,7 @@ class NetworkPart(Properties):
 
 
 class LimitsPart(Properties):
-    """`Resources.Limits`: the most that a container may use."""
+    """The most that a container may use, in `Resources.Limits`."""
 
     cpus: Cpus = 0.0
     memory: Memory = 0
@@ -446,7 +456,7 @@ class LimitsPart(Properties):
 
 
 class ReservationsPart(Properties):
-    """`Resources.Reservations`: the capacity that a node must have free."""
+    """The capacity that a node must have free, in `Resources.Reservations`."""
 
     cpus: Cpus = 0.0
     memory: Memory = 0
@@ -454,7 +464,7 @@ class ReservationsPart(Properties):
 
 
 class ResourcesPart(Properties):
-    """`Resources` of each container."""
+    """The limits and reservations of each container, in `Resources`."""
 
     limits: LimitsPart = LimitsPart()
     reservations: ReservationsPart = ReservationsPart()
@@ -471,7 +481,7 @@ class ResourcesPart(Properties):
 
 
 class HealthCheckPart(Properties):
-    """`HealthCheck`, as in Docker."""
+    """The health check in `HealthCheck`, as in Docker."""
 
     test: Annotated[tuple[str, ...], Short(short_forms.health_test)]
     interval: CheckTime = 0.0
@@ -515,7 +525,7 @@ class FilePart(Properties):
 
 
 class RestartPart(Properties):
-    """`Restart`: whether and how often an exited container is replaced."""
+    """The settings in `Restart`: whether and how often an exited container is replaced."""
 
     policy: RestartPolicy = "always"
     max_attempts: Annotated[int, Meta(ge=0, le=RESTARTS_MAX)] = 0
@@ -706,10 +716,10 @@ def _unset_env_faults(given: Mapping[str, object]) -> Iterator[Fault]:
 
 
 def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
-    everywhere = given.get("Mode") == "global"
-    if everywhere and "Count" in given:
+    is_global = given.get("Mode") == "global"
+    if is_global and "Count" in given:
         yield Fault("is not used with Mode global, which runs one replica on each node; leave it out", "Count")
-    if not everywhere and given.keys().isdisjoint(("Count", "Schedule")):
+    if not is_global and given.keys().isdisjoint(("Count", "Schedule")):
         yield Fault("is required", "Count")
 
 

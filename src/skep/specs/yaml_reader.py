@@ -105,7 +105,7 @@ class _Reader:
         if isinstance(event, NodeEvent) and getattr(event, "tag", None):
             self._reading.fault("tags are not supported; for a string, put the value in quotes", line)
         node = self._content(event, depth, line)
-        self._counted(1, line)
+        self._count_values(1, line)
         if isinstance(event, NodeEvent) and event.anchor:
             self._anchors[event.anchor] = node
         return node
@@ -150,8 +150,10 @@ class _Reader:
         node = self._anchors.get(event.anchor)
         if node is None:
             message = f"the anchor {str(event.anchor)[:SHOWN_MAX]} is not defined above, or refers to itself"
-            raise UnreadableError(message + _QUOTE.format("*") * str(event.anchor).startswith("/"), line)
-        self._counted(_size(node), line)
+            if str(event.anchor).startswith("/"):  # an unquoted schedule such as */5 looks like an alias
+                message += _QUOTE.format("*")
+            raise UnreadableError(message, line)
+        self._count_values(_size(node), line)
         if depth + _height(node) > DEPTH_MAX:
             raise UnreadableError(f"a document may have at most {DEPTH_MAX} levels", line)
         return node
@@ -172,20 +174,24 @@ class _Reader:
             return Node(Shape.STRING, line, '""')
         return node
 
-    def _counted(self, nodes: int, line: int) -> None:
+    def _count_values(self, nodes: int, line: int) -> None:
         self._count += nodes
         if self._count > VALUES_MAX:
             raise UnreadableError(f"a YAML file may have at most {VALUES_MAX} values after expanding aliases", line)
 
 
 def _size(node: Node) -> int:
+    """The number of values in a tree."""
     children = [*node.items, *(item.node for item in node.fields)]
     return 1 + sum(map(_size, children))
 
 
 def _height(node: Node) -> int:
+    """The number of nested lists and objects in a tree."""
     children = [*node.items, *(item.node for item in node.fields)]
-    return 1 + max(map(_height, children)) if children else int(node.shape in (Shape.LIST, Shape.OBJECT))
+    if children:
+        return 1 + max(map(_height, children))
+    return 1 if node.shape in (Shape.LIST, Shape.OBJECT) else 0
 
 
 def _plain(text: str, line: int) -> Node | None:
@@ -214,6 +220,7 @@ def _number(text: str, line: int) -> str:
 
 
 def _respelled(text: str) -> str:
+    """The JSON spelling of a YAML number such as `+1` or `.5`. Empty if the text is no number."""
     match = _FLOAT.fullmatch(text)
     if match is None:
         return ""

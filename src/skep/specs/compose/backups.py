@@ -1,4 +1,8 @@
-"""Reads `backup` in the `x-skep` of the file, and of a top-level volume."""
+"""Reads `backup` in the `x-skep` of the file, and of a top-level volume.
+
+The file's policy backs up the stack as a whole, and each such backup is called a set. A volume with its own `to` has a
+policy outside the set. Any other volume may only set `while`.
+"""
 
 from dataclasses import fields
 from typing import get_args
@@ -39,7 +43,7 @@ def policy_of_stack(namespace: Namespace) -> StackPolicy | None:
     """The top-level policy of the merged files, if any."""
     if (backup := namespace.project.section(EXTENSION).get("backup")) is None:
         return None
-    _check(backup, namespace.report)
+    _check_policy(backup, namespace.report)
     drill = " ".join(backup.get("drill", "").split())
     return stack_policy(_policy(backup), before_release=backup.get("before_release", False), drill=drill)
 
@@ -56,6 +60,7 @@ def whiles(keys: set[str], namespace: Namespace) -> tuple[tuple[str, While], ...
 
 
 def _by_name(keys: set[str], namespace: Namespace) -> list[tuple[str, Section]]:
+    """The full name and the `backup` of those volumes with these keys that have one, sorted by name."""
     volumes = namespace.project.section("volumes")
     found = {namespace.name(key, volumes[key]): _backup(volumes, key) for key in sorted(keys) if _backup(volumes, key)}
     return sorted(found.items())
@@ -69,7 +74,10 @@ def check_policies(namespace: Namespace) -> None:
     for key in (key for key in volumes if "backup" in volumes.section(key, EXTENSION)):
         backup = _backup(volumes, key)
         is_member = has_stack_policy(namespace) and "to" not in backup.places
-        (_check_member if is_member else _check)(backup, report)
+        if is_member:
+            _check_member(backup, report)
+        else:
+            _check_policy(backup, report)
         other = first.setdefault(namespace.name(key, volumes[key]), key)
         if _policy(_backup(volumes, other)) != _policy(backup):
             report.error(backup.place, f"differs from that of {other}, which is the same volume")
@@ -80,12 +88,14 @@ def _backup(volumes: Section, key: str) -> Section:
 
 
 def _check_member(backup: Section, report: Report) -> None:
+    """Report each key but `while` in the `backup` of a volume that belongs to the stack's set."""
     for key in (key for key in backup if key != "while"):
         advice = "Move it to the top-level x-skep.backup, or add `to` for a policy outside the set"
         report.error(backup.at(key), f"a volume in the stack's set has only its own `while`. {advice}")
 
 
-def _check(backup: Section, report: Report) -> None:
+def _check_policy(backup: Section, report: Report) -> None:
+    """Report the faults of a whole policy, which is the stack's or a volume's own."""
     if "to" not in backup.places or backup.get("to") == "":
         report.error(backup.at("to"), "needs `to`, the name of a repository in the server's settings")
     for key in _SCHEDULES:
@@ -94,7 +104,8 @@ def _check(backup: Section, report: Report) -> None:
     if "timezone" in backup and backup.places.keys().isdisjoint(_SCHEDULES):
         report.warn(backup.at("timezone"), "ignored: the backup has no schedule")
     keep = backup.section("keep")
-    if "keep" in backup and len(keep) == len(keep.places) and not any(keep.values()):
+    are_all_valid = len(keep) == len(keep.places)  # an invalid number has a place but no value
+    if "keep" in backup and are_all_valid and not any(keep.values()):
         report.error(backup.at("keep"), KEEPS_NOTHING)
 
 

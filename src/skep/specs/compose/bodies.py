@@ -41,8 +41,12 @@ class Namespace:
     def name(self, key: str, definition: Section) -> str:
         """The name of an object on the cluster."""
         external = definition.get("external")
-        explicit = definition.get("name") or (isinstance(external, Section) and external.get("name"))
-        return explicit or (key if is_external(definition) else f"{self.stack}_{key}")
+        explicit: str | None = definition.get("name")
+        if not explicit and isinstance(external, Section):
+            explicit = external.get("name")
+        if explicit:
+            return explicit
+        return key if is_external(definition) else f"{self.stack}_{key}"
 
     def labels(self, section: Section) -> dict[str, Json]:
         """A section's `labels` with the label of the stack."""
@@ -59,7 +63,6 @@ class Namespace:
             self.report.error(place, f"undefined {kind.removesuffix('s')} {place.quote(key)}{hint}")
         definition = defined.section(key)
         if definition:  # Each reference repeats the name, and each mount repeats the volume's options.
-            self.report.count(
-                CHARACTERS, len(repr(definition if kind == "volumes" else self.name(key, definition))), place
-            )
+            repeated = definition if kind == "volumes" else self.name(key, definition)
+            self.report.count(CHARACTERS, len(repr(repeated)), place)
         return definition

@@ -8,7 +8,7 @@ from skep.specs.compose.report import QUOTED_MAX, Report
 from skep.specs.compose.shapes import Section
 
 HOST_NAMES = "host_names"
-"""In a service: its further names on all of its networks."""
+"""The key under which a service's section lists its further names on all of its networks."""
 
 
 def apply_host_names(project: Section, report: Report) -> None:
@@ -29,6 +29,7 @@ def apply_host_names(project: Section, report: Report) -> None:
 
 
 def _link(service: Section, link: Section, services: Section, report: Report) -> None:
+    """Turn an entry of `links` into a dependency and a host name, or warn that it is ignored."""
     target, _, alias = link["link"].partition(":")
     if not report.as_compose:
         report.unlike_compose(link.place, "ignored: services reach each other only by name or by network alias")

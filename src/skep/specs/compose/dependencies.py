@@ -33,6 +33,7 @@ def dependencies(project: Section, report: Report) -> dict[str, tuple[Dependency
 
 
 def _defined(entries: Section, project: Section, report: Report) -> dict[str, Section]:
+    """The entries of `depends_on` that name a service of the stack. The others are reported."""
     services = project.section("services")
     for name, entry in entries.items():
         if name in project.section("disabled"):
@@ -61,6 +62,7 @@ def _break_cycles(graph: _Graph, report: Report) -> None:
 
 
 def _reject(entry: Section, message: str, report: Report) -> None:
+    """Report a bad entry: as an error if it is required and has a condition, otherwise as a warning."""
     if "condition" in entry and entry.get("required", True):
         report.error(entry.place, message)
     else:

@@ -96,7 +96,9 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
     if name in ("always", "unless-stopped"):
         return {"Condition": "any"}
     is_job = service.section("deploy").get("mode", "").endswith("-job")
-    return {"Condition": "none"} if must_complete or (report.as_compose and not is_job) else None
+    if must_complete or (report.as_compose and not is_job):
+        return {"Condition": "none"}
+    return None
 
 
 def _is_started_as_server(service: Section) -> bool:
@@ -125,6 +127,7 @@ def resources(service: Section, gpus: Section | None, report: Report) -> JsonObj
 
 
 def _cpu_limit(service: Section, report: Report) -> int | None:
+    """The limit in nano-CPUs, from `cpus` or else from `cpu_quota` and `cpu_period`."""
     cpus: int | None = _setting(service, "cpus", report)
     if cpus is None and service.get("cpu_quota", 0) > 0:
         return int(service["cpu_quota"] * NANO // (service.get("cpu_period") or CPU_PERIOD_US))
@@ -150,9 +153,12 @@ def gpu_request(service: Section, report: Report) -> Section | None:
 
 
 def _generic_resources(reservations: Section, gpus: Section | None, report: Report) -> list[Json]:
-    specs = [one.get("discrete_resource_spec") for one in reservations.get("generic_resources", ())]
+    """The `GenericResources` to reserve. A request for GPUs adds one, unless the file already reserves GPUs."""
+    specs = [resource.get("discrete_resource_spec") for resource in reservations.get("generic_resources", ())]
     if gpus is not None and not any(spec and "gpu" in spec.get("kind", "").lower() for spec in specs):
-        count = gpus["count"] if isinstance(gpus.get("count"), int) else len(gpus.get("device_ids", ())) or 1
+        count = gpus.get("count")
+        if not isinstance(count, int):  # `all`, or a list of devices
+            count = len(gpus.get("device_ids", ())) or 1
         specs.append(Section(gpus.place, kind=GPU_RESOURCE, value=count))
         message = f"on a Swarm, this reserves {count} of the generic resource {GPU_RESOURCE}"
         report.warn_on_swarm(gpus.place, f"{message}; nodes must list it in node-generic-resources")

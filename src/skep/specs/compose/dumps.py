@@ -13,29 +13,32 @@ from skep.specs.compose.yaml_tree import Node
 _TOGETHER = ("dump_of", "dump", "load")
 
 _SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?>\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\|\||>\||\|""", re.DOTALL)
-"""A pipe, and everything in which `|` is none."""
+"""Matches a pipe, and all tokens in which `|` is no pipe: escapes, quotes, comments, `||` and `>|`."""
 
 _HOST_VARIABLE = re.compile(r"\$\{?SKEP_HOST\b")
 
 _PIPEFAIL = re.compile(r"^[^#\n]*\s-[a-zA-Z]*o\s+pipefail\b", re.MULTILINE)
 
 
-def _filled(node: Node, place: Place, context: Context) -> str:
-    if not (written := text(node, place, context)).strip():
+def _nonblank(node: Node, place: Place, context: Context) -> str:
+    """The shape of a text that must not be blank."""
+    written = text(node, place, context)
+    if not written.strip():
         raise ValueError("must not be empty")
     if "\N{NO-BREAK SPACE}" in written:
         context.report.warn(place, "has a no-break space, at which a shell does not split words")
     return written
 
 
-KEYS = dict.fromkeys((*_TOGETHER, "verify"), _filled)
+KEYS = dict.fromkeys((*_TOGETHER, "verify"), _nonblank)
 
 
 def with_commands(options: ServiceOptions, service: Section, mounted: set[str], namespace: Namespace) -> ServiceOptions:
     """Add the service's commands. `mounted` are the keys of its volumes."""
     own = service.section(EXTENSION)
     report = namespace.report
-    if not (given := [key for key in KEYS if key in own.places]):
+    given = [key for key in KEYS if key in own.places]
+    if not given:
         return options
     if not has_stack_policy(namespace):
         report.error(own.at(given[0]), f"needs {NO_STACK_POLICY}")
@@ -49,7 +52,8 @@ def with_commands(options: ServiceOptions, service: Section, mounted: set[str], 
 
 def _check_commands(own: Section, report: Report) -> None:
     missing = [f"`{key}`" for key in _TOGETHER if key not in own.places]
-    if missing and (first := next((key for key in ("dump", "load", "dump_of") if key in own.places), None)):
+    first = next((key for key in ("dump", "load", "dump_of") if key in own.places), None)
+    if missing and first:
         report.error(own.at(first), f"needs {' and '.join(missing)}")
     for key in own.keys() & KEYS.keys():
         if _HOST_VARIABLE.search(own.at(key).template.replace("$$", "")):
@@ -67,6 +71,7 @@ def hides_failures(command: str) -> bool:
 
 
 def _dumped_volume(own: Section, mounted: set[str], namespace: Namespace) -> str:
+    """The full name of the volume in `dump_of`, or "" if that is missing or invalid."""
     if "dump_of" not in own:
         return ""
     key = own["dump_of"]

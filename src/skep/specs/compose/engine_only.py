@@ -33,7 +33,7 @@ def _tmpfs(entry: str) -> Json:
     options = _tmpfs_options(entry)
     size = scalars.size(options.get("size", "0"))
     mode = int(options.get("mode", "0"), 8)
-    octal = mode and f"0o{mode:o}"
+    octal = f"0o{mode:o}" if mode else None
     return omit_empty(Type="tmpfs", Target=entry.partition(":")[0], Size=size, Mode=octal, ReadOnly="ro" in options)
 
 
@@ -87,9 +87,8 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
             fields["Ports"] = ports
         else:
             unsupported["ports"] = "the ports with host addresses conflict or are invalid. Publish each port once"
-    if created := [
-        mount["target"] for mount in service.get("volumes", ()) if mount.get("create") and "target" in mount
-    ]:
+    created = [mount["target"] for mount in service.get("volumes", ()) if mount.get("create") and "target" in mount]
+    if created:
         fields[CREATED_SOURCES] = created
     if gpus is not None:
         fields["GPUs"] = omit_empty(
@@ -104,6 +103,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
 
 
 def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json]]:
+    """The workload fields for the valid keys of `_KEYS`, with a warning for each key that is set."""
     for key, (field, convert, supported) in _KEYS.items():
         if not service.get(key):
             continue

@@ -40,7 +40,8 @@ def parse_dotenv(
         place = Place(file, line)
         report.count(VALUES, 1, place)
         line += match[0].count("\n")
-        if "\0" in match[0] or (match["other"] or "").strip()[:1] not in ("", "#"):
+        unparsed = (match["other"] or "").strip()
+        if "\0" in match[0] or (unparsed and not unparsed.startswith("#")):
             report.error(place, "can't use this line: expected NAME=VALUE, with matching quotes")
         elif name := match["name"]:
             if (value := _value(match, variables, place)) is not None:
@@ -49,14 +50,18 @@ def parse_dotenv(
 
 
 def _value(match: re.Match[str], variables: Variables, place: Place) -> str | None:
-    """Unless the whole stack is read as in Compose, a tab also starts a comment, and fewer escapes are known."""
+    """The value of an entry in Compose's format, with its variables replaced. None for a name without `=`.
+
+    Unless the whole stack is read as in Compose, a tab also starts a comment, and fewer escapes are known.
+    """
     is_exact = variables.report.as_compose
     if match["single"] is not None:
         return match["single"].replace("\\'", "'")
     if match["double"] is not None:
         template = (_COMPOSE_ESCAPE if is_exact else _ESCAPE).sub(_unescaped, match["double"])
     elif (written := match["unquoted"]) is not None:
-        template = (written.lstrip().partition(" #") if is_exact else _COMMENT.split(written, maxsplit=1))[0].strip()
+        parts = written.lstrip().partition(" #") if is_exact else _COMMENT.split(written, maxsplit=1)
+        template = parts[0].strip()
     else:
         return None
     return variables.substitute(template, place, strict=False) or ""
@@ -110,6 +115,7 @@ def differences(ours: Iterable[Entry], compose: Iterable[Entry]) -> Iterator[tup
 
 
 def _reason(written: str) -> str:
+    """Explain why a literal value differs from Compose's reading."""
     if _QUOTED.match(written.strip()):
         return "the quotes are part of the value"
     if written.strip().startswith(("'", '"')):

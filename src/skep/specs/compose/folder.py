@@ -24,7 +24,7 @@ _ROOT = "/.installation"
 
 @dataclass(frozen=True, slots=True)
 class FolderFiles:
-    """A folder's content, by relative paths without `..`. `read` and `secret` are as in `Host`.
+    """Access to a folder's content, by relative paths without `..`. `read` and `secret` are as in `Host`.
 
     entries: the names in a folder. Raises like `read`.
     digest: a hash with the installation's key.
@@ -107,17 +107,21 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
 
 
 def _stack_file(name: str, entries: Collection[str]) -> str:
+    """The path of a stack's only stack file. Raises InvalidError for a bad name, or without exactly one file."""
     found = [file for file in FILE_NAMES if file in entries]
     if fault := name_fault(name):
         message = f"the stack's name {fault}"
-    elif len(found) != 1:
-        message = f"has several stack files; keep one of {', '.join(found)}" if found else f"has no {FILE_NAMES[0]}"
+    elif not found:
+        message = f"has no {FILE_NAMES[0]}"
+    elif len(found) > 1:
+        message = f"has several stack files; keep one of {', '.join(found)}"
     else:
         return f"{STACKS}/{name}/{found[0]}"
     raise InvalidError([Fault(message, file=f"{STACKS}/{name}")])
 
 
 def _inside(path: str) -> str:
+    """Make a path below `_ROOT` relative. Raises PermissionError for any path outside the folder."""
     path = posixpath.normpath(path)
     if not f"{path}/".startswith(f"{_ROOT}/"):
         raise PermissionError(errno.EACCES, OUTSIDE)

@@ -54,11 +54,15 @@ class Loader:
         sources = [Section(Place(), path=absolute(here, name)) for name in env_files]
         variables = self._variables(self._host.environment, directory, sources)
         if not self._profiles:
-            self._profiles = {one.strip() for one in variables.values.get("COMPOSE_PROFILES", "").split(",")} - {""}
+            self._profiles = {
+                profile.strip() for profile in variables.values.get("COMPOSE_PROFILES", "").split(",")
+            } - {""}
         variables.project = stack
-        if self._report.as_compose and (stack := stack or self._project_name(paths, variables)):
-            variables.values = {**variables.values, PROJECT_NAME: stack}
-        merger = (ComposeMerger if self._report.as_compose else DockerMerger)(self._report)
+        if self._report.as_compose:
+            stack = stack or self._project_name(paths, variables)
+            if stack:
+                variables.values = {**variables.values, PROJECT_NAME: stack}
+        merger = ComposeMerger(self._report) if self._report.as_compose else DockerMerger(self._report)
         project = self._project([Section(Place(), path=path) for path in paths], _Scope(directory, variables), merger)
         if self._report.as_compose and stack and variables.project is None:
             project["name"] = stack
@@ -70,9 +74,14 @@ class Loader:
         return project
 
     def _project_name(self, paths: Sequence[str], variables: Variables) -> str:
-        """Compose reads the name before all else, since it is the value of a variable."""
+        """The name from COMPOSE_PROJECT_NAME, or else the last top-level `name` in the files.
+
+        Compose reads the name before all else, since it is the value of a variable.
+        """
         name = variables.values.get(PROJECT_NAME, "")
-        for path in () if name else paths:
+        if name:
+            return name
+        for path in paths:
             text = self._files.text(path, Place()) or ""
             for root in self._report.in_compose(Place(), lambda *given: [parse(*given)], text, path):
                 node = root.value.get("name") if root and isinstance(root.value, dict) else None
@@ -108,15 +117,16 @@ class Loader:
         return [name for name, value, _ in entries if value is not None and name not in environment]
 
     def _project(self, sources: list[Section], scope: _Scope, merger: ComposeMerger) -> Section:
+        """Load the files of one project, and merge them in order."""
         documents = [self._resolved(source["path"], source.place, scope) for source in sources]
         project = reduce(merger.project, documents) if documents else Section(Place())
         if self._report.as_compose:  # Docker reads a service's files before it merges, and Compose afterwards.
-            self._with_files(project, scope)
+            self._read_service_files(project, scope)
         schedules.mark_services(project)
         return project
 
     def _resolved(self, path: str, place: Place, scope: _Scope) -> Section:
-        """A file with everything that it refers to."""
+        """Load a file with everything that it refers to."""
         if path in scope.parents:
             self._report.abort(place, f"{place.quote(self._files.name(path))} includes itself")
         if len(scope.parents) > CHAIN_MAX:
@@ -126,7 +136,7 @@ class Loader:
         extended = {name: self._extended(services, name, path, scope, ()) for name in services}
         services.update(extended)
         if not self._report.as_compose:
-            self._with_files(document, scope)
+            self._read_service_files(document, scope)
         for definition in (*document.section("configs").values(), *document.section("secrets").values()):
             if "environment" in definition:
                 definition["variable_value"] = scope.variables.get(definition["environment"], definition.place)
@@ -135,11 +145,12 @@ class Loader:
         return document
 
     def _document(self, path: str, place: Place, scope: _Scope) -> Section | None:
-        """A single file, validated."""
+        """Parse a single file, replace its variables and validate it. None if it is unreadable."""
         file = self._files.name(path)
         text = self._files.text(path, place)
         root = None if text is None else parse(text, file, self._report)
-        if root and isinstance(root.value, dict) and "sops" in root.value and (kind := sops.encrypted_type(text or "")):
+        has_sops_key = root is not None and isinstance(root.value, dict) and "sops" in root.value
+        if has_sops_key and (kind := sops.encrypted_type(text or "")):
             self._report.abort(Place(file), f"is encrypted by SOPS; {sops.stack_file_advice(file, kind)}")
         if root is not None and (problem := _format_problem(root)):
             self._report.error(Place(file, root.line), problem)
@@ -153,6 +164,7 @@ class Loader:
         return document
 
     def _include(self, document: Section, entry: Section, parent: _Scope) -> None:
+        """Load an entry of `include`, and add its services and objects to the document."""
         if not entry["path"]:
             return
         self._report.count(FILES, len(entry["path"]), entry.place)
@@ -206,14 +218,17 @@ class Loader:
         return service
 
     def _count_copy(self, value: object, place: Place) -> None:
+        """Count a value that `extends` copies towards the limits of the stack."""
         if isinstance(value, str):
             self._report.count(CHARACTERS, len(value), place)
         elif isinstance(value, dict | list):
             self._report.count(VALUES, len(value), place)
-            for child in (*value, *value.values()) if isinstance(value, dict) else value:
+            children = (*value, *value.values()) if isinstance(value, dict) else value
+            for child in children:
                 self._count_copy(child, place)
 
-    def _with_files(self, document: Section, scope: _Scope) -> None:
+    def _read_service_files(self, document: Section, scope: _Scope) -> None:
+        """Fill in each service's `environment` and `labels` from its files, in place."""
         services = document.section("services")
         for name, service in services.items():
             services[name] = self._service_files.filled(service, scope.variables, is_enabled=self._is_enabled(service))
@@ -222,6 +237,7 @@ class Loader:
         return not service.get("profiles") or not self._profiles.isdisjoint([*service["profiles"], "*"])
 
     def _apply_profiles(self, project: Section) -> None:
+        """Move the services outside of the active profiles to the project's section `disabled`."""
         services = project.section("services")
         known = {profile for service in services.values() for profile in service.get("profiles", ())}
         for profile in sorted(self._profiles - known - {"*"}):

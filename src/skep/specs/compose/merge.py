@@ -18,7 +18,9 @@ _COMPOSE_IDENTITY: dict[Path, Callable[[Section], Hashable]] = {
     ("volumes",): lambda one: one.get("target"),
     **dict.fromkeys([("configs",), ("secrets",), ("devices",)], lambda one: one.get("target") or one["source"]),
 }
+"""For each keyed list: the part of an entry by which a later file replaces it in Compose."""
 _DOCKER_IDENTITY = {"ports": "published", "volumes": "target", "configs": "source", "secrets": "source"}
+"""For each keyed list: the field by which a later file replaces an entry in `docker stack deploy`."""
 _COMMANDS = (("command",), ("entrypoint",))
 _HEALTH_TEST = ("healthcheck", "test")
 _STRING_MAPS = (("labels",), ("deploy", "labels"), ("sysctls",), ("logging", "options"))
@@ -29,7 +31,10 @@ _HINT = "as in docker stack deploy; use !override to replace the earlier value, 
 
 
 class ComposeMerger:
-    """Later values win, mappings merge, and lists are joined without duplicates. The arguments stay unchanged."""
+    """Merges sections by the rules of Docker Compose.
+
+    Later values win, mappings merge, and lists are joined without duplicates. The arguments stay unchanged.
+    """
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -60,18 +65,20 @@ class ComposeMerger:
         return self._section(base, override, ())
 
     def _entries(self, base: Section, override: Section, merge: Callable[[str, Any, Any], Any]) -> Section:
+        """Merge two mappings. `merge` combines the values of a key that both have."""
         self._report.count(VALUES, len(base.places), override.place)
         merged = base.without(*override.replaced)
         merged.places |= override.places
         merged.replaced = dict(override.replaced)
         for key, value in override.items():
             result = merge(key, merged[key], value) if key in merged else value
-            merged.put(key, result, base.at(key) if key in merged and result is merged[key] else override.at(key))
+            is_unchanged = key in merged and result is merged[key]
+            merged.put(key, result, base.at(key) if is_unchanged else override.at(key))
         return merged
 
     def _section(self, base: Section, override: Section, path: Path) -> Section:
         if path == ("logging",) and len({base.get("driver"), override.get("driver")} - {None, ""}) > 1:
-            return override
+            return override  # the options of one log driver do not suit another
         return self._entries(
             base, override, lambda key, old, new: self._value(old, new, (*path, key), override.at(key))
         )
@@ -95,12 +102,13 @@ class DockerMerger(ComposeMerger):
         self._compare_variables(base, override)
         for key, identity in _DOCKER_IDENTITY.items():
             if key in base and key not in override.replaced:
-                entries = self._by(identity, base[key]) | self._by(identity, override.get(key, []))
-                merged[key] = [entries[one] for one in sorted(entries)]
+                entries = self._index_by(identity, base[key]) | self._index_by(identity, override.get(key, []))
+                merged[key] = [entries[entry_key] for entry_key in sorted(entries)]
                 self._compare_entries(key, base[key], override.get(key, []))
         return merged
 
     def _compare_variables(self, base: Section, override: Section) -> None:
+        """Warn where a later `env_file` or `label_file` overrides a value that an earlier stack file sets itself."""
         for key, files_key in FILE_BACKED.items():
             old = base.section(key)
             new = override.section(key)
@@ -113,7 +121,7 @@ class DockerMerger(ComposeMerger):
         """Warn about the earlier entries that Compose keeps beside those that replace them here."""
         identity = _DOCKER_IDENTITY[key]
         by_compose = _COMPOSE_IDENTITY[key,]
-        replacements = {one.get(identity, ""): one for one in new}
+        replacements = {replacement.get(identity, ""): replacement for replacement in new}
         same = set(map(by_compose, new))
         for entry in old:
             if (later := replacements.get(entry.get(identity, ""))) and by_compose(entry) not in same:
@@ -122,7 +130,8 @@ class DockerMerger(ComposeMerger):
                     later.place, f"replaces the entry at {earlier}, which has the same {identity}"
                 )
 
-    def _by(self, identity: str, entries: list[Section]) -> dict[Any, Section]:
+    def _index_by(self, identity: str, entries: list[Section]) -> dict[Any, Section]:
+        """Index entries by the field `identity`. The last one wins, with a warning for the others."""
         found: dict[Any, Section] = {}
         for entry in entries:
             if earlier := found.get(entry.get(identity, "")):
@@ -132,12 +141,14 @@ class DockerMerger(ComposeMerger):
         return found
 
     def _object(self, base: Section, override: Section) -> Section:
+        """Replace the whole definition of a network, volume, config or secret, and warn about the lost keys."""
         for key in base:
             if key not in override:
                 self._report.warn(base.at(key), f"ignored: {override.place.file} replaces the whole definition")
-            elif (
-                isinstance(base[key], Section) and isinstance(new := override[key], Section) and base[key].keys() - new
-            ):
+                continue
+            old = base[key]
+            new = override[key]
+            if isinstance(old, Section) and isinstance(new, Section) and old.keys() - new:
                 self._report.unlike_compose(override.at(key), "replaces the earlier mapping")
         return override
 

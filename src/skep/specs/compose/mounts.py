@@ -83,7 +83,10 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
 
 
 def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: Context) -> None:
-    """Compose creates a missing source. Only a relative path is looked up here, since the engine may be elsewhere."""
+    """Mark a bind mount whose source Compose would create, or warn that it is not created.
+
+    Only a relative path is looked up here, since the engine may be elsewhere.
+    """
     bind = mount.section("bind")
     report = context.report
     if not bind.get("create_host_path", is_short or "bind" in mount):
@@ -99,10 +102,13 @@ def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: C
 
 
 def _short(node: Node, place: Place, context: Context) -> Section:
+    """Read the short form of a mount: `[SOURCE:]TARGET[:OPTIONS]`."""
     written = text(node, place, context)
     if match := _ONE_LETTER_VOLUME.fullmatch(written):
         context.report.differs(place, "the single letter is the name of a volume", "takes it for a Windows drive")
-    elif not (match := _SHORT.fullmatch(written)):
+    else:
+        match = _SHORT.fullmatch(written)
+    if not match:
         raise ValueError("must look like TARGET, SOURCE:TARGET or SOURCE:TARGET:OPTIONS, with no part empty")
     source, target, options = match.groups(default="")
     if not target:

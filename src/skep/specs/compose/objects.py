@@ -98,12 +98,13 @@ def _drivers(definition: Section, report: Report) -> Iterator[tuple[str, Json]]:
 
 
 def _content(kind: str, definition: Section, files: Files, report: Report) -> bytes | None:
+    """The content of a config or secret. None if a driver supplies it, or if it cannot be read."""
     sources = [key for key in _SOURCES[kind] if key in definition.places and (key != "driver" or definition.get(key))]
     if len(sources) != 1:
         report.error(definition.place, f"needs exactly one of {', '.join(_SOURCES[kind])} and external")
         return None
     source = sources[0]
-    place = definition.at(sources[0])
+    place = definition.at(source)
     if source == "driver" or source not in definition:
         return None
     if source == "file":
@@ -114,13 +115,14 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
         kind_of_file = sops.encrypted_type((content or b"").decode(errors="replace"))
         if kind_of_file and not encrypted:
             advice = sops.file_advice(place.quote(files.name(definition["file"])), kind_of_file, "file")
-            way_past = "To pass ciphertext on, add `x-skep: {encrypted: true}`"
-            report.error(place, f"is encrypted by SOPS; {advice}. {way_past}")
-    elif (text := definition["content" if source == "content" else "variable_value"]) is not None:
-        content = text.encode(errors="surrogateescape")
+            alternative = "To pass ciphertext on, add `x-skep: {encrypted: true}`"
+            report.error(place, f"is encrypted by SOPS; {advice}. {alternative}")
     else:
-        report.error(place, f"variable {place.quote(definition['environment'])} is not set")
-        return None
+        text = definition["content" if source == "content" else "variable_value"]
+        if text is None:
+            report.error(place, f"variable {place.quote(definition['environment'])} is not set")
+            return None
+        content = text.encode(errors="surrogateescape")
     if content == b"":
         report.warn_on_swarm(place, f"is empty; a Swarm refuses empty {kind}")
     if content and len(content) >= DATA_KIB_LIMIT[kind] * 1024:

@@ -22,7 +22,8 @@ def read_ports(node: Node, place: Place, context: Context) -> list[Section]:
     """One section for each port, with ranges expanded."""
     entries = list_of(either(_short, _long))(node, place, context)
     seen = set()
-    for index, item in enumerate(node.value if isinstance(node.value, list) else ()):
+    items = node.value if isinstance(node.value, list) else []
+    for index, item in enumerate(items):
         if isinstance(item.value, str) and not item.invalid:
             spelling = (item.value, item.plain and item.value.isdigit())  # Docker tells 80 from "80"
             if spelling in seen and not context.report.as_compose:
@@ -36,7 +37,8 @@ def endpoint_spec(service: Section, report: Report) -> JsonObject:
     """The `EndpointSpec` of a service."""
     written = service.get("ports", [])
     ports = sorted(written, key=lambda port: port["published"])
-    if len(ports) > STABLE_SORT_MAX and ports != written and len({port["published"] for port in ports}) < len(ports):
+    has_ties = len({port["published"] for port in ports}) < len(ports)
+    if len(ports) > STABLE_SORT_MAX and ports != written and has_ties:
         report.differs(
             service.at("ports"),
             "entries with the same published port keep their order",
@@ -70,6 +72,7 @@ def _host_ip(written: str) -> str:
 
 
 def _short(node: Node, place: Place, context: Context) -> list[Section]:
+    """Read the short form `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`, in which ports may be ranges."""
     address, host_part, container_part = ["", "", *text(node, place, context).rsplit(":", 2)][-3:]
     target_part, _, protocol = container_part.lower().partition("/")
     if protocol and protocol not in PROTOCOLS:
@@ -102,6 +105,7 @@ _LONG = record(
 
 
 def _long(node: Node, place: Place, context: Context) -> list[Section]:
+    """Read the long form of a port, with one section for each published port of a range."""
     port = _LONG(node, place, context)
     if "target" not in port.places:
         context.report.warn(place, "has no target, so it reaches no port of the container")

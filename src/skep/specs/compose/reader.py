@@ -50,27 +50,35 @@ class Stack:
 
     def warnings_for(self, changes: Iterable[ServiceChange], *, plain_engine: bool) -> tuple[Fault, ...]:
         """The warnings that matter to a deploy with these changes, on a plain Engine or else on a Swarm."""
-        services = {one.name.removeprefix(f"{self.name}_"): one for one in changes if one.change in _DEPLOYED}
-        kinds = {one.change for one in services.values()}
+        deployed = (service for service in changes if service.change in _DEPLOYED)
+        services = {service.name.removeprefix(f"{self.name}_"): service for service in deployed}
+        kinds = {service.change for service in services.values()}
 
         def matters(subject: str) -> bool:
+            """Whether the deploy touches the value at this path. A first deploy or an adoption touches all."""
             if "adopted" in kinds or kinds <= {"created"}:
                 return True
             path = re.sub(r"\[\d+\].*", "", subject) + "."
-            if (name := next((one for one in services if path.startswith(f"services.{one}.")), None)) is None:
+            name = next((short for short in services if path.startswith(f"services.{short}.")), None)
+            if name is None:
                 return bool(subject) and "created" in kinds
             changed = (f"services.{name}.{key}." for key in services[name].keys)
             return services[name].change == "created" or any(path.startswith(k) or k.startswith(path) for k in changed)
 
-        relevant = (one for one in self.warnings if one not in self.occasional or matters(self.occasional[one]))
-        return tuple(one for one in relevant if not (plain_engine and one in self.swarm_only))
+        relevant = (
+            warning for warning in self.warnings if warning not in self.occasional or matters(self.occasional[warning])
+        )
+        return tuple(warning for warning in relevant if not (plain_engine and warning in self.swarm_only))
 
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
         fault = replace(fault, path=self._by_key(fault.path))
         section = self.project
         rest = f"{fault.path}."
-        while isinstance(section, Section) and (keys := [key for key in _before_dots(rest) if key in section]):
+        while isinstance(section, Section):
+            keys = [key for key in _before_dots(rest) if key in section]
+            if not keys:
+                break
             key = max(keys, key=len)  # a name may contain dots
             place = section.at(key)
             fault = replace(fault, file=place.file, line=place.line)
@@ -79,7 +87,7 @@ class Stack:
         return fault
 
     def _by_key(self, path: str) -> str:
-        """The server knows a volume only by its full name."""
+        """The path with a volume's key in place of its full name, which is all that the server knows."""
         namespace = Namespace(self.name, self.project, Report())
         for key, volume in self.project.section("volumes").items():
             if EXTENSION in volume and path.startswith(start := f"volumes.{namespace.name(key, volume)}.{EXTENSION}."):
@@ -88,6 +96,7 @@ class Stack:
 
 
 def _before_dots(path: str) -> list[str]:
+    """Each prefix of the path that ends before a dot."""
     return [path[:end] for end, character in enumerate(path) if character == "."]
 
 
@@ -114,7 +123,7 @@ def read_stack(
     compose_behaviour.apply_host_names(project, report)
     schedules.take_over_labels(project, report)
     depends_on = dependencies(project, report)
-    awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}
+    awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
     services = tuple(
         stack_service(service, namespace, sources, entries, must_complete=service in awaited)
         for service, entries in depends_on.items()

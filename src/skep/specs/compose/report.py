@@ -42,7 +42,12 @@ class Place(NamedTuple):
 
     def child(self, key: str | int, line: int, template: str = "") -> "Place":
         """The position of a mapping's value or a list's item."""
-        step = f"[{key}]" if isinstance(key, int) else f".{key}" if self.path else key
+        if isinstance(key, int):
+            step = f"[{key}]"
+        elif self.path:
+            step = f".{key}"
+        else:
+            step = key
         return Place(self.file, line, self.path + step, template)
 
     def quote(self, name: str) -> str:

@@ -38,7 +38,7 @@ def go_spelling(text: str) -> str:
 
 
 def boolean(text: str) -> bool:
-    """`true`, `yes`, `on` and their opposites."""
+    """Read `true`, `yes`, `y` or `on`, or one of their opposites."""
     if text.lower() not in _BOOLEANS:
         raise ValueError("must be true or false")
     return _BOOLEANS[text.lower()]
@@ -46,8 +46,9 @@ def boolean(text: str) -> bool:
 
 def integer(text: str, least: int = -INT64_MAX, most: int = INT64_MAX) -> int:
     """A whole number within bounds."""
-    if not _NUMBER.fullmatch(text) or (value := int(Decimal(text))) != Decimal(text):
+    if not _NUMBER.fullmatch(text) or int(Decimal(text)) != Decimal(text):
         raise ValueError("must be a whole number")
+    value = int(Decimal(text))
     if not least <= value <= most:
         raise ValueError(f"must be at least {least}" if value < least else f"must be at most {most}")
     return value
@@ -71,7 +72,8 @@ def ratio(text: str) -> float:
     [exact] = single
     if math.isinf(exact):
         raise ValueError("is too large")
-    value = next(one for digits in range(9) if array("f", [one := float(f"{exact:.{digits}e}")]) == single)
+    roundings = (float(f"{exact:.{digits}e}") for digits in range(9))
+    value = next(rounded for rounded in roundings if array("f", [rounded]) == single)
     return int(value) if value.is_integer() else value
 
 

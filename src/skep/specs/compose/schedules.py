@@ -12,7 +12,7 @@ from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.validation import COUNT_MAX
 
 _TAKES_LABELS = "takes_cron_labels"
-"""In a service: its file hands swarm-cronjob's labels to skep."""
+"""The key that marks a service whose file hands swarm-cronjob's labels to skep."""
 
 _NEED_SCHEDULE = ("timezone", "overlap")
 
@@ -40,7 +40,7 @@ def take_over_labels(project: Section, report: Report) -> None:
 
 
 def _with_labels(own: Section, labels: Section, report: Report) -> Section:
-    """The settings of `x-skep` override those of the labels."""
+    """The service's `x-skep` with the settings of swarm-cronjob's labels added. Those of `x-skep` win."""
     if not _flag(labels, ENABLE, report):
         if ENABLE not in labels:
             report.warn(labels.place, f"ignored: the labels of swarm-cronjob need {ENABLE}=true")
@@ -56,10 +56,12 @@ def _with_labels(own: Section, labels: Section, report: Report) -> Section:
         return own
     merged.setdefault("overlap", "skip" if _flag(labels, f"{PREFIX}skip-running", report) else "replace")
     merged.setdefault("replicas_per_run", _replicas(labels, report))
-    if _flag(labels, name := f"{PREFIX}query-registry", report):
-        report.warn(labels.at(name), "ignored: runs use the image of the last deploy")
-    known = [PREFIX + one for one in ("enable", "schedule", "skip-running", "replicas", "registry-auth")] + [name]
-    for unknown in (one for one in labels if one.startswith(PREFIX) and one not in known):
+    query_registry = f"{PREFIX}query-registry"
+    if _flag(labels, query_registry, report):
+        report.warn(labels.at(query_registry), "ignored: runs use the image of the last deploy")
+    suffixes = ("enable", "schedule", "skip-running", "replicas", "registry-auth", "query-registry")
+    known = [PREFIX + suffix for suffix in suffixes]
+    for unknown in (label for label in labels if label.startswith(PREFIX) and label not in known):
         report.warn(labels.at(unknown), f"ignored: unknown label{report.suggest(unknown, known)}")
     return merged
 

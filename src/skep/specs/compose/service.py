@@ -79,7 +79,9 @@ def stack_service(
         RollbackConfig=deploy.update_config(settings.get("rollback_config")),
         EndpointSpec=endpoint_spec(service, report),
     )
-    extras = engine_only(service if restart_policy is None else service.without("restart"), gpus, report)
+    # `restart: no` becomes a field for plain Engines only if the body has no restart policy.
+    unconsumed = service if restart_policy is None else service.without("restart")
+    extras = engine_only(unconsumed, gpus, report)
     return StackService(name, body, depends_on, extras, service_options(service, namespace, files))
 
 
@@ -153,8 +155,9 @@ def _capabilities(written: list[str]) -> set[str]:
 
 
 def _networks(name: str, service: Section, namespace: Namespace) -> list[JsonObject]:
+    """The network attachments. On a user-defined network, the service's short name and host names are aliases."""
     attachments: list[JsonObject] = []
-    host_names = [one for one in dict.fromkeys(service.get(HOST_NAMES, ())) if one != name]
+    host_names = [host for host in dict.fromkeys(service.get(HOST_NAMES, ())) if host != name]
     for key, entry in (service.get("networks") or {"default": Section(service.place)}).items():
         target = namespace.name(key, namespace.use("networks", key, entry.place))
         aliases = entry.get("aliases", []) + ([] if _BUILT_IN_NETWORK.fullmatch(target) else [name, *host_names])
@@ -185,5 +188,5 @@ def _credential_spec(spec: Section, namespace: Namespace) -> JsonObject | None:
     if sum(map(bool, spec.values())) > 1:
         namespace.report.error(spec.place, "takes only one of config, file and registry")
     key = spec.get("config", "")
-    config = key and namespace.name(key, namespace.use("configs", key, spec.at("config")))
+    config = namespace.name(key, namespace.use("configs", key, spec.at("config"))) if key else ""
     return {"Config": config, "File": spec.get("file", ""), "Registry": spec.get("registry", "")}

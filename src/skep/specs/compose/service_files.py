@@ -26,7 +26,10 @@ class ServiceFiles:
     report: Report
 
     def filled(self, service: Section, variables: Variables, *, is_enabled: bool) -> Section:
-        """A copy of the service. One that no active profile includes may lack its files."""
+        """A copy of the service with its `environment` and `labels` filled in.
+
+        A service that no active profile includes may lack its files.
+        """
         environment = self._with_defaults(service, "environment", variables.values, is_enabled)
         for name, value in list(environment.items()):
             place = environment.at(name)

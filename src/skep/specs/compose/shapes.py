@@ -52,7 +52,8 @@ class Section(dict[str, Any]):
     def without(self, *keys: str) -> "Section":
         """A shallow copy without the given keys."""
         copy = Section(self.place, **self)
-        copy.places, copy.replaced = dict(self.places), dict(self.replaced)
+        copy.places = dict(self.places)
+        copy.replaced = dict(self.replaced)
         for key in keys:
             copy.pop(key, None)
             copy.places.pop(key, None)
@@ -110,7 +111,7 @@ class Context:
 
 
 Shape = Callable[[Node, Place, Context], Any]
-"""Returns the converted value, or raises ValueError with a message that does not quote the value."""
+"""A function that returns a node's converted value, or raises ValueError with a message that does not quote it."""
 
 # --- Scalars
 
@@ -218,8 +219,11 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
                     "belongs on a service, a top-level volume, config or secret, or the file",
                 )
             elif not key.startswith("x-"):
-                tell, message = (report.warn, "ignored: unknown key") if lenient else (report.error, "unknown key")
-                tell(place.child(key, child.line), message + report.suggest(key, fields))
+                message = f"unknown key{report.suggest(key, fields)}"
+                if lenient:
+                    report.warn(place.child(key, child.line), f"ignored: {message}")
+                else:
+                    report.error(place.child(key, child.line), message)
         if missing := [key for key in required if key not in section.places]:
             raise ValueError(f"needs {' and '.join(missing)}")
         return section if all(key in section for key in required) else None
@@ -275,5 +279,10 @@ def shorthand(key: str, value: Shape = text) -> Shape:
 
 
 def either(short: Shape, long: Shape) -> Shape:
-    """`short` for a scalar, and `long` for anything else."""
-    return lambda node, place, context: (short if isinstance(node.value, str) else long)(node, place, context)
+    """A shape that applies `short` to a scalar, and `long` to anything else."""
+
+    def read(node: Node, place: Place, context: Context) -> Any:
+        shape = short if isinstance(node.value, str) else long
+        return shape(node, place, context)
+
+    return read

@@ -56,7 +56,8 @@ def _compose_words(line: str, place: Place, report: Report) -> list[str]:
             report.warn(place, "the command ends at the first unquoted ; & | < or >, as in Compose; use sh -c")
             break
         word = _COMPOSE_PART.sub(_compose_unquoted, match["word"])
-        if not (word[:1].isdigit() and line.startswith(">", match.end())):
+        is_descriptor = word[:1].isdigit() and line.startswith(">", match.end())  # the 2 of `2>file`
+        if not is_descriptor:
             words.append(word)
     return words
 
@@ -112,6 +113,9 @@ def file_mode(node: Node, place: Place, context: Context) -> int:
 
 
 def device(node: Node, place: Place, context: Context) -> Section:
-    """`SOURCE[:TARGET][:PERMISSIONS]`."""
+    """Read a device in the form `SOURCE[:TARGET][:PERMISSIONS]`."""
     source, *rest = text(node, place, context).split(":", 2)
-    return Section(place, source=source, **{"target" if one.startswith("/") else "permissions": one for one in rest})
+    section = Section(place, source=source)
+    for part in rest:
+        section["target" if part.startswith("/") else "permissions"] = part
+    return section

@@ -24,7 +24,7 @@ def _checked_by(fault: Callable[[str], str]) -> Shape:
 
 KEYS = {
     "url": _checked_by(url_fault),
-    "connect_to": _checked_by(lambda address: address and address_fault(address)),
+    "connect_to": _checked_by(lambda address: address_fault(address) if address else ""),
     "ca_file": path,
     "expect_status": scalar(lambda written: scalars.integer(written, STATUS_MIN, STATUS_MAX)),
 }
@@ -58,6 +58,7 @@ def _certificates(own: Section, files: Files, report: Report) -> str:
         return ""
     if (text := files.text(own["ca_file"], own.at("ca_file"))) is None:
         return ""
-    if message := ca_fault(certificates := certificates_in(text)):
+    certificates = certificates_in(text)
+    if message := ca_fault(certificates):
         report.error(own.at("ca_file"), message)
     return certificates

@@ -70,12 +70,13 @@ class Variables:
                 node.plain = False
                 continue
             children = node.value.items() if isinstance(node.value, dict) else enumerate(node.value)
-            pending += reversed([(one, place.child(key, one.line)) for key, one in children if _may_refer(one)])
+            pending += reversed([(child, place.child(key, child.line)) for key, child in children if _may_refer(child)])
 
     def substitute(self, template: str, place: Place, *, strict: bool = True) -> str | None:
         """Replace the variables in a text, or return None after an error. Unless `strict`, a stray `$` is literal."""
         self.report.count(VALUES, template.count("$"), place)
-        return _joined(self._pieces(template, place, 0 if strict and not self.report.as_compose else 1))
+        has_docker_quirks = strict and not self.report.as_compose
+        return _joined(self._pieces(template, place, depth=0 if has_docker_quirks else 1))
 
     def _pieces(self, text: str, place: Place, depth: int) -> Iterator[str | None]:
         """The pieces of the result. None stands for an error. Docker's quirks apply only at depth 0."""
@@ -130,25 +131,31 @@ class Variables:
     def _closing_brace(self, text: str, start: int, place: Place) -> int:
         """The index of the brace that ends a reference. Compose also pairs the braces that start no reference."""
         if self.report.as_compose:
-            return self._matching(_COMPOSE_BRACES, text, start, place, text.rfind("}", start))
-        end = self._matching(_BRACES, text, start, place, text.find("}", start))
+            return self._matching_brace(_COMPOSE_BRACES, text, start, place, text.rfind("}", start))
+        end = self._matching_brace(_BRACES, text, start, place, text.find("}", start))
         if "{" in text[start:end].replace("${", ""):
             self.report.unlike_compose(place, "a { inside ${…} does not pair with a }, so the reference ends early")
         return end
 
-    def _matching(self, braces: re.Pattern[str], text: str, start: int, place: Place, unbalanced: int) -> int:
+    def _matching_brace(self, braces: re.Pattern[str], text: str, start: int, place: Place, unbalanced: int) -> int:
+        """The index of the brace that closes the one before `start`, or `unbalanced` if there is none."""
         level = 1
         for match in braces.finditer(text, start):
             self.report.count(VALUES, 1, place)
-            level += -1 if match[0] == "}" else "{" in match[0]
+            if match[0] == "}":
+                level -= 1
+            elif "{" in match[0]:
+                level += 1
             if level == 0:
                 return match.start()
         return unbalanced
 
     def _evaluate(self, name: str, operator: str, argument: str, place: Place, depth: int) -> str | None:
+        """The value of one reference such as `${name:-argument}`, or None after an error."""
         value = self.get(name, place)
         is_set = bool(value) if operator.startswith(":") else value is not None
-        if operator.endswith("+" if is_set else "-"):
+        uses_argument = operator.endswith("+") if is_set else operator.endswith("-")
+        if uses_argument:
             return _joined(self._pieces(argument, place, depth + 1))
         if operator.endswith("?") and not is_set:
             reason = f": {shortened(argument, QUOTED_MAX)}" if argument else ""
@@ -167,19 +174,26 @@ class Variables:
         return value or ""
 
     def _docker_value(self, name: str, operator: str, argument: str) -> str | None:
-        """Docker ends a reference at the first `}`, and takes any `-` in it for the start of a default."""
+        """The value that Docker computes for a reference, or None for the operator `+`.
+
+        Docker ends a reference at the first `}`, and takes any `-` in it for the start of a default.
+        """
         if operator.endswith("+"):
             return None
         reference, _, rest = f"{name}{operator}{argument}}}".partition("}")
         before, separator, default = reference.partition(":-" if ":-" in reference else "-")
         value = self.values.get(before if separator else name)
-        return (default if value is None or (separator == ":-" and not value) else value) + rest
+        if value is None or (separator == ":-" and not value):
+            return default + rest
+        return value + rest
 
 
 def _may_refer(node: Node) -> bool:
+    """Whether a node may contain a reference to a variable."""
     return not isinstance(node.value, str) or "$" in node.value
 
 
 def _joined(pieces: Iterator[str | None]) -> str | None:
+    """The pieces as one text, or None if any of them is an error."""
     found = list(pieces)
     return None if None in found else "".join(piece for piece in found if piece)

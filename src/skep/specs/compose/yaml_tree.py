@@ -28,9 +28,16 @@ _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
 _BREAKS = "\r\n\x85\u2028\u2029"
-_WORDS = (rf"(?>[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++" for ends in ("", r",\[\]{}"))
-_BLOCK_PLAIN, _FLOW_PLAIN = (re.compile(rf"{word}(?>[ \t]++(?!#){word})*+") for word in _WORDS)
-"""One line of an unquoted scalar, without its comment and trailing spaces."""
+
+
+def _plain_line(ends: str) -> re.Pattern[str]:
+    """Matches one line of an unquoted scalar, without its comment and trailing spaces, up to any of `ends`."""
+    word = rf"(?>[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++"
+    return re.compile(rf"{word}(?>[ \t]++(?!#){word})*+")
+
+
+_BLOCK_PLAIN = _plain_line("")
+_FLOW_PLAIN = _plain_line(r",\[\]{}")
 _QUOTED_RUNS = {
     False: re.compile(rf"(?>[ \t]*+[^\0 \t{_BREAKS}']++)*+"),
     True: re.compile(rf'(?>[ \t]*+[^\0 \t{_BREAKS}"\\]++)*+'),
@@ -83,6 +90,7 @@ def parse(text: str, file: str, report: Report) -> Node | None:
 
 
 def _problem(error: MarkedYAMLError) -> str:
+    """Describe a syntax error for users."""
     problem = str(error.problem)
     if "'\\t'" in problem:
         return "indent with spaces, not tabs"
@@ -93,6 +101,8 @@ def _problem(error: MarkedYAMLError) -> str:
 
 
 class _Yaml(YAML):
+    """ruamel's entry point, without plugins."""
+
     def official_plug_ins(self) -> list[str]:
         return []  # ruamel would search the disk for them for every file
 
@@ -118,6 +128,8 @@ class _TabReader(Reader):
 
 
 class _Parser(Parser):
+    """ruamel's parser, which here looks up its scanner only once."""
+
     @cached_property
     def scanner(self) -> Any:
         return self.loader.scanner
@@ -191,6 +203,8 @@ class _Scanner(Scanner):
 
 
 class _TreeBuilder:
+    """Builds the tree of a file's first document from ruamel's events. It resolves aliases and merge keys."""
+
     def __init__(self, stream: Iterator[events.Event], file: str, report: Report) -> None:
         self._events = stream
         self._file = file
@@ -274,7 +288,9 @@ class _TreeBuilder:
         return inherited | entries
 
     def _inherit(self, inherited: dict[str, Node], merged: Node, place: Place) -> None:
-        for source in merged.value if isinstance(merged.value, list) else [merged]:
+        """Add the entries of a merge key (`<<`) to `inherited`. The first mapping that has a key wins."""
+        sources = merged.value if isinstance(merged.value, list) else [merged]
+        for source in sources:
             if not isinstance(source.value, dict):
                 self._report.error(place, "must be a mapping or a list of mappings")
                 return
