@@ -2,6 +2,9 @@
 
 Swarm stops a task before it starts the replacement, so a drain also waits for the replicas to run elsewhere. skep's own
 services move first, at their own update pace (semantics.md N12, N14, N15).
+
+`NodeDrain` has the steps; start at its `remove`. `Moves` moves the services, with the constraints that
+`model/service_drain.py` builds. A run is one execution of a job. It cannot move, so a drain gives it time to end.
 """
 
 from collections import Counter
@@ -59,7 +62,8 @@ class Slot:
 
 def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
     """Return the replicas among a node's `tasks` that must move. A repeated drain (`again`) adds stopped ones."""
-    return frozenset(_slot(t) for t in tasks if t.slot and not t.run and (t.runs or (again and _was_stopped(t))))
+    replicas = (task for task in tasks if task.slot and not task.run)
+    return frozenset(_slot(task) for task in replicas if task.runs or (again and _was_stopped(task)))
 
 
 def active_runs(tasks: Sequence[Task]) -> list[str]:
@@ -79,7 +83,9 @@ class PendingReplicas:
     placeable: tuple[Slot, ...]
 
     def is_done(self, waited_s: float) -> bool:
-        return not (self.all if waited_s < UNPLACED_S else self.placeable)
+        """Whether the wait is over. After UNPLACED_S, replicas without a suitable node no longer count."""
+        awaited = self.all if waited_s < UNPLACED_S else self.placeable
+        return not awaited
 
 
 async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingReplicas:
@@ -91,9 +97,8 @@ async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingRe
         if task.desired_state in LIVE and _slot(task) in slots:
             live.setdefault(_slot(task), []).append(task)
     missing = {slot: tasks for slot, tasks in live.items() if not any(t.runs for t in tasks)}
-    return PendingReplicas(
-        tuple(sorted(missing)), tuple(sorted(s for s, tasks in missing.items() if not _is_unplaceable(tasks)))
-    )
+    placeable = [slot for slot, tasks in missing.items() if not _is_unplaceable(tasks)]
+    return PendingReplicas(tuple(sorted(missing)), tuple(sorted(placeable)))
 
 
 def _is_unplaceable(tasks: Iterable[Task]) -> bool:
@@ -111,7 +116,10 @@ def _slot(task: Task) -> Slot:
 
 
 class Moves:
-    """Moves skep's services off a node with service updates, before the drain. Those named in `left` are left to it."""
+    """Moves skep's services off a node with service updates, before the node is drained.
+
+    The services named in `left` are not moved: the drain itself evicts them.
+    """
 
     def __init__(
         self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random, left: Collection[str] = ()
@@ -123,7 +131,10 @@ class Moves:
         self._began_s = clock.monotonic_s()
 
     async def may_begin(self, node: Node) -> bool:
-        """False during a service update, which a move would interrupt, and briefly while replicas are starting."""
+        """Whether the moves may start now.
+
+        They wait for a service update, which a move would interrupt, and briefly for replicas that are starting.
+        """
         if any(is_updating(s) for s in await self._movable_services(node)):
             return False
         return self._clock.monotonic_s() - self._began_s >= STARTING_S or not await self._has_starting_replicas(node)
@@ -147,17 +158,17 @@ class Moves:
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
         if not tasks:
             return []
-        of = Counter(t.service_id for t in tasks)
-        found = [
-            s for s in await manager.services() if s.id in of and s.name not in self._left and is_moved(s, of[s.id])
-        ]
+        replicas = Counter(task.service_id for task in tasks)
+        here = [service for service in await manager.services() if service.id in replicas]
+        found = [s for s in here if s.name not in self._left and is_moved(s, replicas[s.id])]
         current = [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
         return [s for s in current if not await self._disturbs_others(s, node)]
 
     async def _disturbs_others(self, service: Service, node: Node) -> bool:
         if not may_disturb(service, node.id):
             return False
-        return disturbs_others(service, await (await self._manager()).tasks({"service": [service.id]}), node.id)
+        manager = await self._manager()
+        return disturbs_others(service, await manager.tasks({"service": [service.id]}), node.id)
 
     async def begin(self, node: Node, *, halt: bool = False) -> None:
         """Add a constraint that keeps the services off the node. With `halt`, a failed replacement pauses its move."""
@@ -176,7 +187,8 @@ class Moves:
         def constrained(spec: JsonObject) -> JsonObject:
             return spec if nodes_left(spec) else one_leaving(spec, node.id)
 
-        for service in filter(is_settled, await (await self._manager()).services({"id": [service_id]})):
+        manager = await self._manager()
+        for service in filter(is_settled, await manager.services({"id": [service_id]})):
             await self._change(service, constrained, may_rerun=False)
 
     async def failure(self, node: Node) -> str:
@@ -215,8 +227,10 @@ class Moves:
         manager = await self._manager()
         moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
         here = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs} & moved
-        if not here or self._clock.monotonic_s() - self._began_s < UNPLACED_S:
-            return not here
+        if not here:
+            return True
+        if self._clock.monotonic_s() - self._began_s < UNPLACED_S:
+            return False
         tasks = await manager.tasks({"service": sorted(here)})
         return here <= {t.service_id for t in tasks if t.desired_state in LIVE and _is_unplaceable([t])}
 
@@ -240,6 +254,8 @@ class Moves:
                 await self._change(service, lambda spec: returned(spec, [node.id]), may_rerun=True)
 
     async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject], *, may_rerun: bool) -> None:
+        """Apply `change` to the service's newest spec, and retry after a version conflict."""
+
         async def attempt() -> None:
             manager = await self._manager()
             now = next((s for s in await manager.services({"id": [service.id]}) if s.id == service.id), None)
@@ -277,7 +293,7 @@ RUNS_SHARE = 0.25
 
 
 class NodeDrain:
-    """The steps of a drain. Every step is idempotent (semantics.md N5).
+    """Drains, demotes and removes the nodes of one cluster. Every step is idempotent (semantics.md N5).
 
     The manager is looked up for each call, because the previous one may be the node that leaves.
     """
@@ -431,7 +447,7 @@ class NodeDrain:
         return are_there
 
     async def is_empty(self, node: Node) -> bool:
-        """A node that is down or has left counts as empty."""
+        """Whether no task is alive on the node. A node that is down or has left counts as empty."""
         now = await self.read(node)
         if now is None or now.state == "down":
             return True

@@ -1,5 +1,12 @@
 """The interfaces between the controller and the outside: store, engines, plugins, actuators and clock.
 
+The controller does all I/O through these protocols, so the simulation can run it unchanged against fakes.
+
+A plugin implements `InstancePlugin`, which creates and destroys machines, or `FlavorPlugin`, which configures, checks
+and drains them. The protocols marked `runtime_checkable` are optional abilities, and `can` tests for one.
+
+A term is one server's time as the leader. Writes carry its number, so the store refuses those of a former leader.
+
 Every method may raise UnavailableError (no response or a temporary error; the outcome is unknown) or RejectedError
 (refused, with the other side's message). Every action is idempotent: it succeeds if its result already exists.
 """
@@ -42,11 +49,11 @@ from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Pha
 from skep.model.urls import UrlCheck, UrlReply
 
 Advance = Callable[[Phase], Awaitable[None]]
-"""Stores the phase that is about to start. Raises StaleTermError if this controller may no longer act."""
+"""A callback that stores the phase that is about to start. Raises StaleTermError if this server may no longer act."""
 
 
 Fence = Callable[[], None]
-"""Raises StaleTermError if this server's term has ended. Adapters call it right before they change anything."""
+"""A check that raises StaleTermError if this server's term has ended. Adapters call it right before any change."""
 
 
 def no_fence() -> None:
@@ -110,7 +117,7 @@ class SharedStore(Store, Protocol):
         """Update the local copy with every write that returned before this call, and return the lease."""
 
     async def replace_lease(self, seen: Lease, lease: Lease) -> None:
-        """Compare-and-set. Raises ConflictError unless the lease is still `seen`. Also updates the local copy."""
+        """Write the lease, and update the local copy. Raises ConflictError unless the lease is still `seen`."""
 
 
 # --- Engines
@@ -121,7 +128,7 @@ class DataVolumes(Protocol):
 
     async def list(self) -> Sequence[DataVolume]: ...
     async def create(self, name: str, labels: Mapping[str, str], content: bytes) -> None:
-        """ConflictError if the name is taken. An incomplete volume is replaced."""
+        """Create a volume with this content. ConflictError if the name is taken. An incomplete volume is replaced."""
 
     async def read(self, name: str) -> bytes:
         """The content. NotFoundError if the volume is missing."""
@@ -130,7 +137,7 @@ class DataVolumes(Protocol):
         """The host path of a copy of the content with this owner and mode. NotFoundError if the volume is missing."""
 
     async def remove(self, name: str) -> None:
-        """Succeeds if the volume is missing. ConflictError while a container uses it."""
+        """Remove a volume. Succeeds if it is missing. ConflictError while a container uses it."""
 
 
 class Engine(Protocol):
@@ -147,8 +154,10 @@ class Engine(Protocol):
         """The time of the engine's last start without running containers, on its own clock; 0 if unknown."""
 
     def events(self, filters: Mapping[str, Sequence[str]]) -> AsyncIterator[EngineEvent]:
-        """Events from now on. The first event is synthetic (type `skep`, action `subscribed`): list after it.
-        Ends by raising UnavailableError when the stream breaks."""
+        """Stream the events from now on. Ends by raising UnavailableError when the stream breaks.
+
+        The first event is synthetic (type `skep`, action `subscribed`): list after it.
+        """
 
     # Swarm: NotFoundError for a name or ID that does not exist; ConflictError for an out-of-date version.
     async def join_tokens(self) -> JoinTokens: ...
@@ -190,7 +199,7 @@ class Engine(Protocol):
     async def remove_node(self, node: str, *, force: bool) -> None: ...
     async def services(self, filters: Mapping[str, Sequence[str]] | None = None) -> Sequence[Service]: ...
     async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
-        """The new service's ID. ConflictError when the name is taken.
+        """Create a service and return its ID. ConflictError when the name is taken.
 
         `login` is a value of X-Registry-Auth, or None for this host's login. In an update, "" keeps the stored one.
         """
@@ -202,7 +211,7 @@ class Engine(Protocol):
 
     async def tasks(self, filters: Mapping[str, Sequence[str]]) -> Sequence[Task]: ...
     async def secret_ids(self) -> Mapping[str, str]:
-        """Name to ID."""
+        """The IDs of the Swarm's secrets, by name."""
 
     async def config_ids(self) -> Mapping[str, str]: ...
     async def network_ids(self) -> Mapping[str, str]: ...
@@ -220,7 +229,7 @@ class Engine(Protocol):
 
     async def set_data_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None: ...
     async def remove_data(self, data: ClusterObject) -> None:
-        """Succeeds if the config or secret is missing. ConflictError while a service uses it."""
+        """Remove a config or secret. Succeeds if it is missing. ConflictError while a service uses it."""
 
     async def pin_image(self, image: str, login: str | None = None, *, insist: bool = False) -> PinnedImage | None:
         """The digest and platforms that the Docker CLI would deploy. Fails like `resolve_digest`."""
@@ -239,7 +248,10 @@ class Engine(Protocol):
         """Inspect a container by ID or exact name, bypassing caches; None if it does not exist."""
 
     async def create_container(self, name: str, body: JsonObject) -> str:
-        """The ID. ConflictError when the name is taken, NotFoundError when the image is missing."""
+        """Create a container and return its ID.
+
+        ConflictError when the name is taken, NotFoundError when the image is missing.
+        """
 
     async def start_container(self, container: str) -> None: ...
     async def stop_container(self, container: str, grace_s: int | None) -> None:
@@ -260,10 +272,10 @@ class Engine(Protocol):
         """Connect a container that has not started yet. A missing network may be reported only by the start."""
 
     async def remove_network(self, network: str) -> None:
-        """Succeeds if the network is missing. ConflictError while containers or services use it."""
+        """Remove a network. Succeeds if it is missing. ConflictError while containers or services use it."""
 
     async def image_ids(self) -> Mapping[str, str]:
-        """`name:tag` to image ID, for all tagged images."""
+        """The IDs of all tagged images, by `name:tag`."""
 
     async def images(self) -> Sequence[HeldImage]:
         """All images, also untagged ones."""
@@ -361,7 +373,7 @@ class StreamsLogs(Protocol):
 
 
 class Engines(Protocol):
-    """Engines by URL; a connection pool each. Unknown schemes raise InvalidError."""
+    """A pool of engine clients by URL, each with its own connections. Unknown schemes raise InvalidError."""
 
     def engine(self, endpoint: str) -> Engine: ...
 
@@ -415,7 +427,7 @@ class Clusters(Protocol):
     """Clusters by name; an empty name means the only cluster. The controller provides this to flavors."""
 
     async def state(self, name: str) -> ClusterState:
-        """NotReadyError if the cluster is not known yet, or an empty name is ambiguous."""
+        """The known state of a cluster. NotReadyError if it is not known yet, or an empty name is ambiguous."""
 
     async def manager(self, name: str) -> Engine:
         """A reachable manager that has a quorum; NotReadyError if there is none."""
@@ -428,10 +440,10 @@ class Clusters(Protocol):
 
 
 class InstancePlugin(Protocol):
-    """InfraKit's Instance interface (infrakit-compat.md 2.4)."""
+    """The plugin that creates and destroys machines: InfraKit's Instance interface (infrakit-compat.md 2.4)."""
 
     async def validate(self, properties: RawJson) -> None:
-        """InvalidError lists every fault, with paths relative to the properties."""
+        """Check the properties. InvalidError lists every fault, with paths relative to the properties."""
 
     async def provision(self, spec: InstanceSpec) -> str:
         """Create the machine and return its non-empty ID.
@@ -475,7 +487,7 @@ class ReportsAddresses(Protocol):
     """Instance plugins that may list their machines with the tag `skep.address`."""
 
     async def reports_addresses(self) -> bool:
-        """Whether they do. NotFoundError if the plugin is not running."""
+        """Whether its machines have that tag. NotFoundError if the plugin is not running."""
 
 
 @runtime_checkable
@@ -493,7 +505,7 @@ class LendsHosts(Protocol):
         """The host that has this logical ID."""
 
     async def examine(self, endpoint: str) -> HostFacts:
-        """Log in, and change nothing."""
+        """Log in and read the host's facts. Changes nothing."""
 
     async def install(self, host: HostSpec) -> None:
         """Install and start Docker, or finish an interrupted installation. An installed Docker is left alone."""
@@ -526,7 +538,7 @@ class ChecksLogicalIds(Protocol):
     """Instance plugins that restrict logical IDs."""
 
     async def check_ids(self, properties: RawJson, logical_ids: Sequence[str]) -> None:
-        """InvalidError lists the unusable IDs, with paths such as `Allocation.LogicalIDs[0]`."""
+        """Check a group's IDs. InvalidError lists the unusable ones, with paths such as `Allocation.LogicalIDs[0]`."""
 
 
 @runtime_checkable
@@ -558,7 +570,7 @@ class StaysOnHost(Protocol):
     """Instance plugins whose machines or state may be out of other servers' reach."""
 
     async def stays_on_host(self) -> bool:
-        """Whether they are. NotFoundError if the plugin is not running."""
+        """Whether only this server reaches them. NotFoundError if the plugin is not running."""
 
 
 @runtime_checkable
@@ -584,7 +596,10 @@ class DrainRequest:
 
 
 class FlavorPlugin(Protocol):
-    """InfraKit's Flavor interface, except that health is checked for all members at once."""
+    """The plugin that configures a machine, checks its health and drains it.
+
+    This is InfraKit's Flavor interface, except that health is checked for all members at once.
+    """
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None: ...
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
@@ -604,7 +619,7 @@ class ChecksOneByOne(Protocol):
     """Flavors in other processes, whose health checks may cost one call for each machine."""
 
     def checked_one_by_one(self) -> bool:
-        """Whether the last check of several machines did."""
+        """Whether the last check of several machines took one call for each."""
 
 
 @runtime_checkable
@@ -625,11 +640,14 @@ class Joins(Protocol):
 
 
 class Fetch(Protocol):
-    """Text by URL: `http:`, `https:` and `file:`."""
+    """Downloads text from `http:`, `https:` and `file:` URLs."""
 
     async def text(self, url: str) -> str:
-        """NotFoundError if missing, UnavailableError if unreachable, InvalidError for other schemes and for binary or
-        oversized content."""
+        """The content at a URL.
+
+        NotFoundError if it is missing, UnavailableError if it is unreachable, and InvalidError for other schemes
+        and for binary or oversized content.
+        """
 
 
 class Plugins(Protocol):
@@ -690,7 +708,7 @@ class ObjectDriver(Protocol):
         """Replace the labels of a config or secret."""
 
     async def remove(self, found: ClusterObject) -> None:
-        """Succeeds if the object is missing. ConflictError while it is in use."""
+        """Remove an object. Succeeds if it is missing. ConflictError while it is in use."""
 
 
 class Secrets(Protocol):
@@ -703,7 +721,7 @@ class LogFiles(Protocol):
     """Files of this server for the output of containers, which is too large and too private for the store."""
 
     async def read(self, name: str) -> bytes:
-        """Empty if there is no such file."""
+        """The content of a file. Empty if there is no such file."""
 
     async def write(self, name: str, data: bytes, kept: Collection[str]) -> None:
         """Replace the file, and remove all others but those in `kept`. Allows one writer at a time."""
@@ -724,7 +742,10 @@ class Senders(Protocol):
 
 
 class UrlProbes(Protocol):
-    """Each call is one GET with a time limit, and a failure is a reply. No reply repeats the URL's query."""
+    """Probes the URLs of services.
+
+    Each call is one GET with a time limit, and a failure is a reply. No reply repeats the URL's query.
+    """
 
     async def probe(self, check: UrlCheck) -> UrlReply: ...
 

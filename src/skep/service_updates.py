@@ -1,4 +1,4 @@
-"""The only place that updates a Swarm service, also before its removal. `model/service_update.py` has the rules."""
+"""Sends all updates and removals of Swarm services. `model/service_update.py` decides what an update may carry."""
 
 from collections.abc import Sequence
 
@@ -22,12 +22,15 @@ async def send_update(
     may_rerun: bool = False,
     tasks: Sequence[Task] | None = None,
 ) -> bool:
-    """Give a service this spec, and `login` if that restarts nothing more. Returns False if nothing was sent.
+    """Update a service to this spec, and send `login` if that restarts nothing more.
+
+    Returns False if nothing was sent.
 
     Without `may_rerun`, which is for the user's own changes, an update that could run a job again is not sent.
     `tasks` saves a request if the caller has just listed them. Raises ConflictError if `live` is out of date.
     """
-    tasks = await manager.tasks({"service": [live.id]}) if tasks is None else tasks
+    if tasks is None:
+        tasks = await manager.tasks({"service": [live.id]})
     update = guarded(live, tasks, spec, login, may_rerun=may_rerun)
     if update is not None:
         await manager.update_service(live.id, live.version, update.spec, update.login)
@@ -41,14 +44,17 @@ async def send_removal(manager: Engine, live: Service, clock: Clock) -> None:
         if not any(_may_run(task, live) for task in tasks):
             await manager.remove_service(live.id)
             return
-        if not poll:
+        if poll == 0:
             await send_update(manager, live, with_stop(live.spec), may_rerun=True, tasks=tasks)
         await clock.sleep(STOP_POLL_S)
     raise UnavailableError(f"Swarm has not stopped the job {live.name}")
 
 
 def _may_run(task: Task, before_stop: Service) -> bool:
-    """The stop begins another run of the job, whose tasks wait for a node for ever."""
+    """Whether a task runs, or may still start.
+
+    The stop begins another run of the job. Its tasks wait for a node for ever, so they do not count.
+    """
     is_later = (task.job_iteration or 0) > (before_stop.job_iteration or 0)
     is_wanted = task.desired_state in LIVE and task.state not in EXITED_STATES
     return is_wanted and not is_later and not is_barred(before_stop, task)
