@@ -13,8 +13,12 @@ from skep.planner.members import LASTING_MAX_S
 FREQUENT_CRASHES = "FrequentCrashes"
 
 CRASHES_MIN = 5
+"""This many crashes within WINDOW_S count as frequent.
+
+Fewer are usual for a program that exits whenever a deploy, a backup or a patch round stops its database.
+"""
 WINDOW_S = 3600.0
-"""Fewer are usual for a program that exits whenever a deploy, a backup or a patch round stops its database."""
+"""How long a crash counts."""
 
 QUIET_S = 1800.0
 """The crashes have ended after this long without one: twice the longest even pace that reaches CRASHES_MIN."""
@@ -38,7 +42,8 @@ def count_crashes(
     for exit in _exits(observed):
         if exit.is_crash and abs(wall_s - exit.at_s) < WINDOW_S and _is_news(exit, history.last):
             history = replace(history, fingerprint=desired.fingerprint, last=exit)
-            history = _counted(history, exit) if _has_lasted(exit) and not desired.once else history
+            if _has_lasted(exit) and not desired.once:
+                history = _counted(history, exit)
             reported.append(exit)
     if history.is_frequent and history.last and abs(wall_s - history.last.at_s) >= QUIET_S:
         history = replace(history, times_s=(), is_frequent=False)
@@ -54,7 +59,10 @@ def _has_lasted(exit: Exit) -> bool:
 
 
 def _is_news(exit: Exit, last: Exit | None) -> bool:
-    """A `last` crash far in the future is from before the clock was set back."""
+    """Whether a crash is reported, given the `last` one that was.
+
+    A `last` crash far in the future is from before the clock was set back.
+    """
     if last is None or last.at_s - exit.at_s > 2 * WINDOW_S:
         return True
     if exit.out_of_memory and not last.out_of_memory:
@@ -63,12 +71,13 @@ def _is_news(exit: Exit, last: Exit | None) -> bool:
 
 
 def _counted(history: CrashHistory, crash: Exit) -> CrashHistory:
+    """The history with this crash added, and those older than WINDOW_S dropped."""
     times_s = (*(at_s for at_s in history.times_s if 0 < crash.at_s - at_s < WINDOW_S), crash.at_s)
     return replace(history, times_s=times_s, is_frequent=history.is_frequent or len(times_s) >= CRASHES_MIN)
 
 
 def crash_count(history: CrashHistory) -> str:
-    """`5 crashes in an hour`."""
+    """Describe the frequency: `5 crashes in an hour`."""
     return f"{len(history.times_s)} crashes in an hour"
 
 

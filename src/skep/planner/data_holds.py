@@ -1,4 +1,8 @@
-"""Says which machines stay because pinned data lives on them. Only the deletion of their group removes these."""
+"""Says which machines stay because pinned data lives on them. Only the deletion of their group removes these.
+
+A pin keeps a service on the node that has its volume. After a volume has moved, the previous node keeps an old copy as
+a fallback.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -24,20 +28,23 @@ def in_surplus_order(desired: Desired, members: Sequence[Member]) -> list[Member
     The latter stay, and count as the surplus. So no replacement is removed in their place. A fallback keeps its place,
     since it is free soon.
     """
+    # All other members have rank 0, and the sort is stable.
     ranks = {m.id: 1 if m.healthy else -1 for m in members if holds_data(desired, m) and not is_fallback(m)}
     return sorted(members, key=lambda member: ranks.get(member.id, 0))
 
 
 def without_advice(observed: Observed) -> Observed:
     """The observation without the targets of moves."""
-    return replace(observed, members=tuple(replace(one, advice=()) if one.advice else one for one in observed.members))
+    return replace(
+        observed, members=tuple(replace(member, advice=()) if member.advice else member for member in observed.members)
+    )
 
 
 def whereabouts(members: Iterable[Member], noun: str = "machine") -> str:
-    """`machine m1 holds volume db_data; machine m2 holds volumes a, b`."""
+    """Say where the data is: `machine m1 holds volume db_data; machine m2 holds volumes a, b`."""
     return "; ".join(
-        f"{noun} {_name(one)} holds volume{'s' if len(one.volumes) > 1 else ''} {', '.join(one.volumes)}"
-        for one in members
+        f"{noun} {_name(member)} holds volume{'s' if len(member.volumes) > 1 else ''} {', '.join(member.volumes)}"
+        for member in members
     )
 
 
@@ -63,6 +70,7 @@ def _without_fallbacks(member: Member) -> Member:
 
 
 def _explain_trial(member: Member, noun: str) -> str:
+    """Describe a machine that stays only for old copies, while their services prove the new ones."""
     assert member.node is not None
     volume = _only({*member.volumes})
     node = member.node.hostname or member.node.id
@@ -74,9 +82,10 @@ def _explain_trial(member: Member, noun: str) -> str:
 
 
 def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str:
-    volume = _only({volume for one in members for volume in one.volumes})
-    ways = [_way_to_move([one for one in members if one.healthy], way_to_room)]
-    if sick := {volume for one in members if not one.healthy for volume in one.volumes}:
+    """Describe the machines with pinned volumes, and the ways to move, restore or give up the data."""
+    volume = _only({volume for member in members for volume in member.volumes})
+    ways = [_way_to_move([member for member in members if member.healthy], way_to_room)]
+    if sick := {volume for member in members if not member.healthy for volume in member.volumes}:
         ways.append(
             f"If it is beyond repair, restore a backup: `skep volume restore {_only(sick)} --node NODE`, or "
             "`skep stack restore STACK --node NODE` if its stack is backed up as one"
@@ -89,19 +98,21 @@ def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str
 
 
 def _only(volumes: set[str]) -> str:
+    """The volume's name for a command, or the placeholder VOLUME if there are several."""
     return min(volumes) if len(volumes) == 1 else "VOLUME"
 
 
 def _way_to_move(members: Sequence[Member], way_to_room: str) -> str:
+    """Advise how to move the volumes off these healthy machines; empty if there are none."""
     if not members:
         return ""
-    advice = [move for one in members for move in one.advice] if way_to_room else []
+    advice = [move for member in members for move in member.advice] if way_to_room else []
     why = next((f" ({move.obstacle})" for move in advice if move.obstacle), "")
     if ready := [f"`skep volume move {move.volume} {move.node}`" for move in advice if move.node]:
         stuck = ", ".join(move.volume for move in advice if not move.node)
         rest = f". No node that stays fits {stuck} yet{why}: {way_to_room}" if stuck else ""
         return f"To move the data, run {' and '.join(ready)}{rest}"
-    command = f"`skep volume move {_only({volume for one in members for volume in one.volumes})} NODE`"
+    command = f"`skep volume move {_only({volume for member in members for volume in member.volumes})} NODE`"
     if advice:
         return f"No node that stays fits the data yet{why}: {way_to_room}, and then run {command}"
     return f"To move the data to a node that stays, run {command}"

@@ -1,4 +1,8 @@
-"""A plan under construction. The actions of earlier steps limit those of later steps."""
+"""A plan under construction, which the planner's steps fill one after the other.
+
+The actions of earlier steps limit those of later steps. The draft applies the limits that all steps share: back-off,
+parallelism, the surge, pinned data and the managers' quorum. `members.py` defines the terms.
+"""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -9,7 +13,7 @@ from skep.model.state import ActionFailure, Life, Member, Role
 from skep.planner import members, placement, quorum
 from skep.planner.data_holds import holds_data
 from skep.planner.members import ENDED, Census, is_current, is_own_machine, proven_s
-from skep.planner.placement import Places
+from skep.planner.placement import SourcePicker
 
 BURST_MAX = 500
 """Most actions in flight for one object. Each is stored before it starts (W8)."""
@@ -23,7 +27,7 @@ class Unproven:
 
     def __init__(self, census: Census) -> None:
         desired = census.desired
-        least_s = proven_s(census.desired)
+        least_s = proven_s(desired)
         unproven = [m for m in census.staying if m.healthy and m.well_s < least_s] if desired.numbered else []
         self.current = {m.id for m in unproven if is_current(desired, m)}
         self.outdated = {m.id for m in unproven} - self.current
@@ -36,7 +40,10 @@ class Unproven:
 
 
 class Draft:
-    """Collects actions and notes. It is mutable, and never leaves the planner."""
+    """Collects the actions of a plan, and the notes that say why something has to wait.
+
+    It is mutable, and never leaves the planner. The methods that add an action return whether they did.
+    """
 
     def __init__(self, census: Census, now_s: float) -> None:
         self.census = census
@@ -70,9 +77,9 @@ class Draft:
         """Healthy members left after the drafted removals."""
 
     @cached_property
-    def places(self) -> Places:
+    def picker(self) -> SourcePicker:
         """The sources on which numbered members may be created."""
-        return Places(self.census, self.now_s)
+        return SourcePicker(self.census, self.now_s)
 
     @cached_property
     def awaited(self) -> frozenset[str]:
@@ -105,6 +112,7 @@ class Draft:
     def note(
         self, kind: NoteKind, subject: str = "", detail: str = "", retry_s: float = 0.0, cause: Cause | None = None
     ) -> None:
+        """Add a note to the plan, unless it has an equal one."""
         self._notes[Note(kind, subject, detail, retry_s, cause)] = None
 
     def note_hold(self) -> None:
@@ -130,7 +138,9 @@ class Draft:
         """Add the action unless it is in back-off or too many actions are in flight (W8)."""
         if len(self.census.ledger.entries) + len(self.actions) >= BURST_MAX:
             return False
-        return not self.backing_off(action.member, action.kind) and self.try_change(action)
+        if self.backing_off(action.member, action.kind):
+            return False
+        return self.try_change(action)
 
     def try_change(self, action: Action) -> bool:
         """Add the action. If it would risk the quorum, note the reason instead."""
@@ -142,23 +152,29 @@ class Draft:
         return True
 
     def _count(self, action: Action) -> None:
+        """Append an action, and update the counts that limit later ones."""
         numbered = self.census.desired.numbered
         if action.kind is ActionKind.CREATE:
             self.creations += 1
-            self.settled_creations += bool(action.fingerprint)
             self.total += 1
+            from_settled = bool(action.fingerprint)  # only such a creation names its template
+            if from_settled:
+                self.settled_creations += 1
             if numbered:
-                self.places.add(action.source, bool(action.fingerprint))
-                self._paced += action.source not in self._throttled(bool(action.fingerprint))
+                self.picker.add(action.source, from_settled)
+                if action.source not in self._throttled(from_settled):
+                    self._paced += 1
         elif action.kind in REMOVALS:
             member = self.census.by_id[action.member]
             self.removals += 1
-            self.total -= member.life not in ENDED
-            self.going += member.life not in ENDED
-            self.available -= member.healthy
+            if member.healthy:
+                self.available -= 1
             self.unproven.leave(member)
-            if numbered and member.life not in ENDED:
-                self.places.leave(member)
+            if member.life not in ENDED:
+                self.total -= 1
+                self.going += 1
+                if numbered:
+                    self.picker.leave(member)
         if numbered and action.member:
             action = replace(action, source=self.census.by_id[action.member].source)
         self.actions.append(action)
@@ -181,13 +197,13 @@ class Draft:
         A member that skep did not create must be adopted first, unless its whole object is deleted.
         """
         not_ours = member.foreign and member.life is not Life.GONE and reason is not Reason.REMOVED
-        unheard = member.life is Life.DEAD and member.source in self.census.observed.silent
+        unreachable = member.life is Life.DEAD and member.source in self.census.observed.silent
         if is_own_machine(self.census.desired, member) and reason is not Reason.REMOVED:
             self.note(NoteKind.HELD, member.id, f"skep runs on {member.slot} and cannot remove its own machine")
             return False
         if self.holds(member):
             return False
-        if not_ours or unheard or member.id in self.census.busy or self.removals >= limit:
+        if not_ours or unreachable or member.id in self.census.busy or self.removals >= limit:
             return False
         kind = ActionKind.DRAIN if member.life in (Life.RUNNING, Life.PENDING) else ActionKind.DESTROY
         if any(self.backing_off(member.id, k) for k in REMOVALS) or not self._may_drain(member):
@@ -195,7 +211,10 @@ class Draft:
         return self.try_change(Action(kind, reason, member.slot, member.id))
 
     def _may_drain(self, member: Member) -> bool:
-        """Healthy machines are drained one at a time across all groups of a Swarm (N15)."""
+        """Whether the member's drain may start now.
+
+        Healthy machines are drained one at a time across all groups of a Swarm (N15).
+        """
         desired = self.census.desired
         if not member.healthy or not desired.drains_max:
             return True
@@ -220,43 +239,44 @@ class Draft:
         desired = self.census.desired
         return self.total + self.going >= desired.size + desired.max_surge
 
-    def create_numbered(self, slot: str, reason: Reason, *, kept: bool = False) -> bool:
+    def create_numbered(self, slot: str, reason: Reason, *, from_settled: bool = False) -> bool:
         """Add a creation to the batch, or note that no source has room (W9).
 
-        `kept` selects the settled template, which is not delayed by failures of the new one.
+        `from_settled` selects the settled template, which is not delayed by failures of the new one.
         """
         desired = self.census.desired
-        alone = self._throttled(kept)
-        full = self.census.creations + self.creations >= desired.limits.parallel
-        full = full or self._is_full()
-        over = self._paced >= self.creations_max
-        if full or (over and not alone) or self._creation_waits(kept):
+        throttled = self._throttled(from_settled)
+        is_at_limit = self.census.creations + self.creations >= desired.limits.parallel or self._is_full()
+        is_batch_full = self._paced >= self.creations_max
+        # Throttled sources are outside the batches, so one of them may still take the replica.
+        if is_at_limit or (is_batch_full and not throttled) or self._creation_waits(from_settled):
             return False
-        source = self.places.choose(kept)
-        if source is not None:
-            fingerprint = desired.settled if kept else ""
-            paced = over and source not in alone
-            action = Action(ActionKind.CREATE, reason, slot, source=source, fingerprint=fingerprint)
-            return not paced and self.try_change(action)
-        if not self.places.will_have_room():
-            self._note_unplaceable()
-        return False
+        source = self.picker.choose(from_settled)
+        if source is None:
+            if not self.picker.will_have_room():
+                self._note_unplaceable()
+            return False
+        if is_batch_full and source not in throttled:
+            return False
+        fingerprint = desired.settled if from_settled else ""
+        return self.try_change(Action(ActionKind.CREATE, reason, slot, source=source, fingerprint=fingerprint))
 
-    def _throttled(self, kept: bool) -> frozenset[str]:
-        return self.census.throttled_for_settled if kept else self.census.throttled
+    def _throttled(self, from_settled: bool) -> frozenset[str]:
+        return self.census.throttled_for_settled if from_settled else self.census.throttled
 
-    def _creation_waits(self, kept: bool) -> bool:
+    def _creation_waits(self, from_settled: bool) -> bool:
+        """Whether the object's creations are in back-off. Failures of the new template spare the settled one."""
         failure = self.census.failure("", ActionKind.CREATE)
-        if kept and failure is not None and not failure.settled:
+        if from_settled and failure is not None and not failure.settled:
             return False
         return self.backing_off("", ActionKind.CREATE) is not None
 
     def _note_unplaceable(self) -> None:
         """Note why no source can take a replica. Sources that are wholly unreachable were noted earlier."""
-        mute = set(self.places.silent) - self.census.observed.silent
-        if mute:
-            self.note_silent(mute)
-        elif not self.places.silent and not self.census.pulls:
+        unresponsive = set(self.picker.silent) - self.census.observed.silent
+        if unresponsive:
+            self.note_silent(unresponsive)
+        elif not self.picker.silent and not self.census.pulls:
             self.note(NoteKind.UNPLACEABLE, detail="no eligible engine is free")
 
     def backing_off(self, subject: str, kind: ActionKind) -> ActionFailure | None:

@@ -25,11 +25,12 @@ def start_stopped(draft: Draft) -> None:
 
 
 def _is_unneeded(draft: Draft, member: Member) -> bool:
-    """Surplus machines are not restarted, except managers, whose vote may be needed."""
+    """Whether a stopped machine is surplus, and so stays off. Managers are restarted, as their vote may be needed."""
     return member.id in draft.unwanted and not _votes(draft.census.desired)
 
 
 def _votes(desired: Desired) -> bool:
+    """Whether the members are managers of a formed Swarm."""
     return desired.role is Role.MANAGER and desired.formed
 
 
@@ -56,8 +57,9 @@ def replace_unhealthy(draft: Draft) -> None:
         return
     sick = [m for m in census.staying if is_unhealthy_too_long(census.desired, m) and not m.unreached]
     _wake_for_the_next(draft)
-    kept = sum(holds_data(census.desired, m) for m in sick)
-    replaced = min(kept, max(0, len(census.staying) + len(census.creating) - census.desired.size))
+    # Unhealthy machines that stay for their data no longer count once they have a replacement.
+    with_data = sum(holds_data(census.desired, m) for m in sick)
+    replaced = min(with_data, max(0, len(census.staying) + len(census.creating) - census.desired.size))
     if len(sick) - replaced > _unhealthy_max(census.desired):
         draft.note(NoteKind.REMEDIATION_RESTRICTED, detail=f"{len(sick)} of {census.desired.size} are unhealthy")
         return
@@ -72,7 +74,7 @@ def replace_unhealthy(draft: Draft) -> None:
 def start_created(draft: Draft) -> None:
     """Start containers that were only created. Remove them if they are outdated or failed to start (W28)."""
     census = draft.census
-    limit = draft.census.desired.limits.parallel
+    limit = census.desired.limits.parallel
     for member in draft.untouched():
         if member.life is not Life.STOPPED or member.id in draft.unwanted:
             continue
@@ -122,18 +124,17 @@ def _health_timeout_s(desired: Desired, member: Member) -> float:
 
 
 def _unhealthy_max(desired: Desired) -> int:
-    """Replacement stops above this many unhealthy members (N28). `quorum` protects a single manager."""
+    """The number of unhealthy members above which replacement stops (N28). `quorum` protects a single manager."""
     return max(1, desired.size // 3)
 
 
 def _wake_for_the_next(draft: Draft) -> None:
+    """Schedule a reconcile for the moment when the next machine has been unhealthy for too long."""
     for member in draft.census.staying:
-        if (
-            member.sick_s > 0
-            and not member.in_maintenance
-            and (left_s := replaced_in_s(draft.census.desired, member)) > 0
-        ):
-            draft.wake_in(left_s)
+        if member.sick_s > 0 and not member.in_maintenance:
+            left_s = replaced_in_s(draft.census.desired, member)
+            if left_s > 0:
+                draft.wake_in(left_s)
 
 
 # --- Health timers
@@ -141,7 +142,7 @@ def _wake_for_the_next(draft: Draft) -> None:
 SILENCE_S = 30.0
 """Shorter outages do not extend a rollout's deadline (W35)."""
 
-_OUT_OF_SIGHT = frozenset({Life.GONE, Life.UNKNOWN})
+_UNOBSERVABLE = frozenset({Life.GONE, Life.UNKNOWN})
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,12 +156,14 @@ class _Since:
 
 
 class HealthTimers:
-    """Tracks how long members have been healthy or unhealthy. A restart resets the timers, which only delays
-    actions."""
+    """Tracks how long members have been healthy or unhealthy.
+
+    A restart of skep resets the timers, which only delays actions.
+    """
 
     def __init__(self) -> None:
         self._since: dict[Key, dict[str, _Since]] = {}
-        self._last_look: dict[Key, float] = {}
+        self._last_observed_s: dict[Key, float] = {}
         self._heard_since: dict[Key, float] = {}
         self._silent_since: dict[Key, float] = {}
 
@@ -168,12 +171,12 @@ class HealthTimers:
         """Fill in `heard_s`, `sick_s` and `well_s`. The members' timers stop while health is unknown."""
         key = desired.key
         since = self._since.setdefault(key, {})
-        told = HEALTH not in observed.silent
-        if not told:
-            gap_s = now_s - self._last_look.get(key, now_s)
+        is_health_known = HEALTH not in observed.silent
+        if not is_health_known:
+            gap_s = now_s - self._last_observed_s.get(key, now_s)
             since.update({m: replace(s, at_s=s.at_s + gap_s) for m, s in since.items()})
-        self._last_look[key] = now_s
-        members = tuple(_timed(since, m, now_s, told) for m in observed.members)
+        self._last_observed_s[key] = now_s
+        members = tuple(_timed(since, m, now_s, is_health_known) for m in observed.members)
         present = {m.id for m in members}
         if EVERYTHING not in observed.silent:
             self._since[key] = {m: s for m, s in since.items() if m in present}
@@ -191,27 +194,30 @@ class HealthTimers:
 
     def unchanged(self, key: Key, now_s: float) -> None:
         """Record an observation in which no member changed."""
-        self._last_look[key] = now_s
+        self._last_observed_s[key] = now_s
 
     def forget(self, key: Key) -> None:
         self._since.pop(key, None)
-        self._last_look.pop(key, None)
+        self._last_observed_s.pop(key, None)
         self._heard_since.pop(key, None)
         self._silent_since.pop(key, None)
 
 
-def _timed(since: dict[str, _Since], member: Member, now_s: float, told: bool) -> Member:
-    """Exited members are timed too, to order them: engine clocks differ and can be set back."""
+def _timed(since: dict[str, _Since], member: Member, now_s: float, is_health_known: bool) -> Member:
+    """The member with its `well_s` or `sick_s`. Restarts its timer in `since` if its state has changed.
+
+    Exited members are timed too, to order them: engine clocks differ and can be set back.
+    """
     known = since.get(member.id)
     dead = member.life is Life.DEAD
-    if member.life in _OUT_OF_SIGHT:
+    if member.life in _UNOBSERVABLE:
         if known is not None and not known.dead:
             del since[member.id]
         return member
     # A Swarm can replace a crashed task between two observations.
     crashed = member.crash.task if member.crash and not member.crash.is_over else ""
     was_down = known is not None and known.well and crashed not in ("", known.crashed)
-    if known is None or was_down or dead != known.dead or (told and known.well != member.healthy):
+    if known is None or was_down or dead != known.dead or (is_health_known and known.well != member.healthy):
         known = _Since(member.healthy, dead, now_s, crashed)
         since[member.id] = known
     passed_s = now_s - known.at_s

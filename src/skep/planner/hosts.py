@@ -71,7 +71,9 @@ def evicted(node: Node, role: Role, labels: Mapping[str, str], services: Iterabl
     after = replace(node, role=role.value, labels=relabelled(node, labels))
     for service in services:
         constraints = map(str, list_at(service.spec, "TaskTemplate", "Placement", "Constraints"))
-        if broken := [one for one in constraints if holds(one, node) and not holds(one, after)]:
+        if broken := [
+            constraint for constraint in constraints if holds(constraint, node) and not holds(constraint, after)
+        ]:
             yield f"{service.name} ({', '.join(broken)})"
 
 
@@ -116,15 +118,18 @@ class HostsObservation:
         record = self.records.get(address)
         facts = self.facts.get(address)
         node = self.node_of(address)
-        was = node.id if node else record.node_id if record else ""
-        if self.nodes is None or facts is None or not was or (node and (serves(node) or is_maintained(node))):
+        recorded_id = record.node_id if record else ""
+        node_id = node.id if node else recorded_id
+        if self.nodes is None or facts is None or not node_id:
+            return False
+        if node and (serves(node) or is_maintained(node)):
             return False
         if not facts.has_docker:
             return record is None or facts.machine_id != record.machine_id
-        return facts.outside_swarms or facts.node_id not in ("", was)
+        return facts.outside_swarms or facts.node_id not in ("", node_id)
 
     def holder(self, address: str) -> str:
-        """The group that acts on the host next."""
+        """The group that acts on the host next: the one that has it, until it is free to move to another."""
         record = self.records.get(address)
         wanting = self.listed.get(address, "")
         if record is None:
@@ -152,6 +157,7 @@ def observe(observed: HostsObservation) -> Observed:
 
 
 def _is_promotable(observed: HostsObservation, address: str) -> bool:
+    """Whether a managers' group lists the host, which is still a worker of the Swarm."""
     if (
         observed.role is not Role.MANAGER
         or observed.listed.get(address) != observed.group
@@ -166,6 +172,7 @@ def _is_promotable(observed: HostsObservation, address: str) -> bool:
 
 
 def _member(observed: HostsObservation, address: str) -> Member | None:
+    """The host as a member; None if it is listed and has yet to join."""
     record = observed.records.get(address)
     facts = observed.facts.get(address)
     node = observed.node_of(address)
@@ -199,7 +206,10 @@ def _member(observed: HostsObservation, address: str) -> Member | None:
 
 
 def _health(observed: HostsObservation, address: str, node: Node | None, *, has_joined: bool) -> MemberHealth:
-    """The Swarm decides, so that a slow or failed login never makes a host unhealthy. The login adds a cause."""
+    """The health of a host.
+
+    The Swarm decides, so that a slow or failed login never makes a host unhealthy. The login adds a cause.
+    """
     if node is not None:
         health = node_health(observed.role, node)
     elif observed.nodes is not None and has_joined:
@@ -232,7 +242,7 @@ def remove_failed(draft: Draft) -> None:
 def add_missing(draft: Draft) -> None:
     """Let the listed hosts join that are no members yet."""
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     awaited = dict(census.observed.awaited)
     taken = {m.slot for m in census.observed.members} | {e.slot for e in census.ledger.entries}
     for slot in (slot for slot in desired.slots or () if slot not in taken):
@@ -258,7 +268,9 @@ def remove_healthy(draft: Draft) -> None:
 def _remove_unlisted(draft: Draft, *, healthy: bool) -> None:
     census = draft.census
     unlisted = [m for m in draft.untouched() if m.fingerprint != LISTED and not draft.holds(m) and m.healthy is healthy]
-    for member in first_to_go(census, unlisted) if health_known(census.observed) else ():
+    if not health_known(census.observed):
+        return
+    for member in first_to_go(census, unlisted):
         if census.desired.hold_drain and member.node and member.health is Health.UNKNOWN:
             draft.note(NoteKind.HELD, member.id, census.desired.hold_drain)  # after an election, all nodes are unknown
         else:
@@ -276,7 +288,7 @@ def name_changes(draft: Draft) -> None:
     """Say of each action what it means for a host. Runs last."""
     desired = draft.census.desired
     observed = draft.census.observed
-    draft.actions[:] = [replace(one, host=_change_of(one, desired, observed)) for one in draft.actions]
+    draft.actions[:] = [replace(action, host=_change_of(action, desired, observed)) for action in draft.actions]
 
 
 def _change_of(action: Action, desired: Desired, observed: Observed) -> HostChange:
@@ -288,6 +300,7 @@ def _change_of(action: Action, desired: Desired, observed: Observed) -> HostChan
 
 
 def _departure(desired: Desired, member: Member) -> HostChange:
+    """The way in which a host leaves its group."""
     if desired.frees:
         return HostChange.FREE
     if member.life is Life.GONE:
@@ -324,10 +337,15 @@ def held_hosts(desired: Desired, observed: Observed) -> list[Member]:
 
 
 def _effects_on(desired: Desired, member: Member) -> tuple[str, ...]:
+    """The effects that the desired state has on one host."""
     if member.fingerprint != LISTED and not holds_data(desired, member):
         change = _departure(desired, member)
         return (HostChange.LEAVE if change is HostChange.FORGET else change,)
     if member.life is Life.GONE:
         return (HostChange.JOIN,)
-    changes = (HostChange.ADOPT,) * member.foreign + (HostChange.RELABEL,) * bool(member.drift)
-    return changes or ("keep",)
+    changes = []
+    if member.foreign:
+        changes.append(HostChange.ADOPT)
+    if member.drift:
+        changes.append(HostChange.RELABEL)
+    return tuple(changes) or ("keep",)

@@ -1,6 +1,9 @@
 """Checks every plan against the safety rules before its first action runs.
 
 The check shares no code with the planner and does its own counting. The duplication is deliberate.
+
+Each function in `_RULES` is one rule. Its docstring states the rule, and it yields a sentence for each
+violation. `members.py` defines the terms: numbered, source, proven and settled template.
 """
 
 from collections import Counter
@@ -50,11 +53,13 @@ class View:
         self.staying = [m for m in self.alive if m.id not in taken]
 
     def is_settled(self, member: Member | Entry) -> bool:
+        """Whether an outdated member has the settled template, and is on an eligible source."""
         settled = self.desired.settled
         placed = member.source in self.desired.sources
         return bool(settled) and placed and member.fingerprint == settled and not self.is_current(member)
 
     def is_current(self, member: Member | Entry) -> bool:
+        """Whether a member is up to date."""
         misplaced = self.desired.numbered and member.source not in self.desired.sources
         same_template = not misplaced and member.fingerprint == self.desired.fingerprint
         same_machine = not misplaced and member.replace_sha == self.desired.replace_sha != ""
@@ -66,7 +71,9 @@ class View:
 
 def _stops(view: View) -> Iterator[str]:
     """Only unhealthy numbered members are stopped, unless a user has stopped the workload."""
-    for action in () if view.desired.stopped else view.plan.actions:
+    if view.desired.stopped:
+        return
+    for action in view.plan.actions:
         member = view.by_id.get(action.member)
         if action.kind is not ActionKind.STOP or member is None:
             continue
@@ -132,6 +139,7 @@ def _batches(view: View) -> Iterator[str]:
     pending = len(asked) - made
     streak = 0 if failed else view.ledger.streak + made
     begun = _paced(view)
+    # The batch size by the streak of successes. From 15 on, any size is allowed.
     most = next((size for least, size in ((15, begun), (7, 8), (3, 4), (1, 2)) if streak >= least), 1)
     if begun > most:
         yield f"{begun} would be created at once after {streak} successful creations"
@@ -140,6 +148,7 @@ def _batches(view: View) -> Iterator[str]:
 
 
 def _paced(view: View) -> int:
+    """The number of this plan's creations that count towards the batch."""
     return sum(not _is_throttled(view, a.source, bool(a.fingerprint)) for a in view.creates)
 
 
@@ -170,6 +179,7 @@ def _proofs(view: View) -> Iterator[str]:
     least_s = PROVEN_S if desired.limits.min_ready_s is None else desired.limits.min_ready_s
     left = [m for m in view.alive if m.healthy and m not in going]
     proven = any(m.well_s >= least_s for m in going)
+    # If none of the removed members is proven itself, any healthy outdated one makes up for it.
     sure = sum(m.well_s >= least_s or (not proven and not view.is_current(m)) for m in left)
     if sure < desired.size - desired.max_unavailable:
         yield f"{going[0].id} would be removed, and only {sure} have proven to be available"
@@ -194,6 +204,7 @@ def _settled_fallback(view: View) -> Iterator[str]:
 
 
 def _missing_settled(view: View) -> int:
+    """The number of replicas that may be created from the settled template."""
     desired = view.desired
     least_s = PROVEN_S if desired.limits.min_ready_s is None else desired.limits.min_ready_s
     if not desired.settled or not desired.numbered or desired.paused or desired.once or desired.removed:
@@ -203,16 +214,18 @@ def _missing_settled(view: View) -> int:
     coming = sum(view.is_settled(m) and _may_serve_soon(view, m) for m in view.alive)
     coming += sum(map(view.is_settled, view.promised))
     serving = sum(m.healthy for m in view.staying)
-    unheard = sum(m.life is Life.UNKNOWN and not view.is_settled(m) for m in view.alive)
-    return max(0, desired.size - desired.max_unavailable - serving - coming - unheard)
+    unreachable = sum(m.life is Life.UNKNOWN and not view.is_settled(m) for m in view.alive)
+    return max(0, desired.size - desired.max_unavailable - serving - coming - unreachable)
 
 
 def _has_settled(view: View) -> bool:
+    """Whether a member of the settled template is healthy, starting or being created."""
     alive = any(view.is_settled(m) and (m.healthy or _may_serve_soon(view, m)) for m in view.alive)
     return alive or any(view.is_settled(e) for e in view.promised)
 
 
 def _may_serve_soon(view: View, member: Member) -> bool:
+    """Whether a member is still starting: neither healthy nor failed."""
     slot = view.failures.get((member.slot or "", ActionKind.START))
     refused = member.life is Life.STOPPED and slot is not None and slot.counted == member.id
     return not (refused or member.healthy or member.health is Health.UNHEALTHY)
@@ -223,13 +236,13 @@ def _keeps_last_exited(view: View) -> Iterator[str]:
     if not view.desired.numbered or view.desired.removed:
         return
     last = _last_exited(view)
-    buried = {a.member for a in view.removals} & {m.id for m in last.values()}
-    if not buried:
+    removed = {a.member for a in view.removals} & {m.id for m in last.values()}
+    if not removed:
         return
     used = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)} | _due(view, last)
     used |= {e.slot for e in view.promised} | {a.slot for a in view.creates} | view.desired.done
     for slot, member in last.items():
-        if member.id in buried and slot in used:
+        if member.id in removed and slot in used:
             yield f"{member.id} would be removed, but is the last exited container of slot {slot}"
 
 
@@ -266,13 +279,14 @@ NUMBERED_RULES = (
     _keeps_last_exited,
     _never_restarts_exited,
 )
-"""For groups and services, these rules only forbid stopping a member."""
+"""The rules for containers on plain Engines. For groups and services, they only forbid stopping a member."""
 
 
 # --- Rules for all members
 
 
 def _identity(view: View) -> Iterator[str]:
+    """The plan is for this object and generation."""
     if (view.plan.key, view.plan.generation) != (view.desired.key, view.desired.generation):
         yield "the plan is for another key or generation"
 
@@ -323,7 +337,7 @@ def _drains(view: View) -> Iterator[str]:
 
 
 def _own(view: View) -> Iterator[str]:
-    """Never removes the machine that skep runs on, unless its whole group is deleted."""
+    """The machine that skep runs on is never removed, unless its whole group is deleted."""
     own = "" if view.desired.removed else view.desired.own
     for member in view.taken:
         if own and member.slot == own and member.life is Life.RUNNING:
@@ -344,7 +358,9 @@ def _hosts(view: View) -> Iterator[str]:
 
 def _data(view: View) -> Iterator[str]:
     """A machine with pinned data is drained or removed only with its group. A host may move to another group."""
-    for member in () if view.desired.removed else view.taken:
+    if view.desired.removed:
+        return
+    for member in view.taken:
         if member.volumes and member.life is not Life.GONE and not member.moves_to:
             yield f"{member.id} would be removed, but holds volume {member.volumes[0]}"
 
@@ -460,8 +476,10 @@ def _pauses(view: View) -> Iterator[str]:
 
 def _stays_stopped(view: View) -> Iterator[str]:
     """Nothing of a stopped workload is started, changed or removed."""
+    if not view.desired.stopped:
+        return
     allowed = (ActionKind.STOP, ActionKind.ADOPT) if view.desired.numbered else (ActionKind.STOP,)
-    for action in view.plan.actions if view.desired.stopped else ():
+    for action in view.plan.actions:
         if action.kind not in allowed:
             yield f"{action.kind} {action.member or action.slot or 'a member'} would change a stopped workload"
 

@@ -2,13 +2,18 @@
 
 Terms used throughout the planner:
 
+slot: a member's place in its object: a machine's logical ID, or a container's replica number.
 numbered: containers on plain Engines, whose slots are 1, 2, 3, …
 pets, cattle: machines with and without logical IDs.
-source: the engine or plugin that reports a member.
+source: the engine or plugin that reports a member. It is *silent* while it is unreachable, and *lost* once
+    that has lasted so long that its members count as absent.
+current, outdated: created from the desired template, or from another. A *fingerprint* is a template's hash.
+foreign: not created by skep, and yet to be adopted.
+hold: a reason why nothing may be created now.
 proven: healthy for long enough to take the place of an outdated member.
-settled template: the last template that was fully rolled out. Until a new member is proven, missing replicas are
-    created from it, so a bad release costs no capacity after an exit or a scale-up. In all other respects its members
-    are outdated (W42, W45, W49).
+settled template: the last template that was fully rolled out. Until a new member is proven, missing replicas
+    are created from it, so a bad release costs no capacity after an exit or a scale-up. In all other respects
+    its members are outdated (W42, W45, W49).
 """
 
 import math
@@ -26,7 +31,7 @@ REMOVAL_RANK = {life: worth for worth, life in enumerate(_LIVES_IN_REMOVAL_ORDER
 """Removal rank of each life; the lowest is removed first (semantics.md 3.4)."""
 
 NUMBER_DIGITS_MAX = 9
-"""Labels are untrusted text, and no workload has a billion members."""
+"""The most digits in a replica number. Labels are untrusted text, and no workload has a billion members."""
 
 ENDED = frozenset({Life.GONE, Life.DEAD})
 """Members in these states do not count towards the size (W7)."""
@@ -104,6 +109,7 @@ class Census:
 
     @cached_property
     def available(self) -> int:
+        """The number of healthy members that stay."""
         return sum(m.healthy for m in self.staying)
 
     @cached_property
@@ -119,14 +125,16 @@ class Census:
 
     @property
     def removing(self) -> int:
+        """The number of removals in flight."""
         return sum(e.kind in REMOVALS for e in self.ledger.entries)
 
     @cached_property
     def creations(self) -> int:
+        """The number of creations in flight."""
         return sum(e.kind is ActionKind.CREATE for e in self.ledger.entries)
 
     @cached_property
-    def mute(self) -> frozenset[str]:
+    def unresponsive(self) -> frozenset[str]:
         """Sources that did not respond to their last creation (W26)."""
         return frozenset(f.subject for f in self.ledger.failures if f.kind is ActionKind.CREATE and f.counted)
 
@@ -138,12 +146,12 @@ class Census:
     @cached_property
     def throttled(self) -> frozenset[str]:
         """Sources that get one creation at a time, outside the batches."""
-        return self.mute.union(self.pulls)
+        return self.unresponsive.union(self.pulls)
 
     @cached_property
     def throttled_for_settled(self) -> frozenset[str]:
-        """The same for the settled template, which has its own image."""
-        return self.mute.union(source for source, failure in self.pulls.items() if failure.settled)
+        """Like `throttled`, but for the settled template, which has its own image."""
+        return self.unresponsive.union(source for source, failure in self.pulls.items() if failure.settled)
 
     def start_was_refused(self, member: Member) -> bool:
         """Whether a failed start was counted as an exit. The member is then replaced after the back-off (W30)."""
@@ -155,6 +163,7 @@ class Census:
         return {(f.subject, f.kind): f for f in reversed(self.ledger.failures)}
 
     def failure(self, subject: str, kind: ActionKind) -> ActionFailure | None:
+        """The recorded failure of this kind of action on a member, slot or source. "" is the whole object."""
         return self._failures.get((subject, kind))
 
 
@@ -237,11 +246,18 @@ def keep_order(desired: Desired, member: Member) -> tuple[bool, int, bool, float
     """
     return (
         member.life is not Life.UNKNOWN,
-        -2 * member.healthy - (member.life in (Life.RUNNING, Life.PENDING)),
+        -_health_rank(member),
         not is_current(desired, member),
         member.created_s,
         member.id,
     )
+
+
+def _health_rank(member: Member) -> int:
+    """Rank a member: healthy above running or starting, and those above all others."""
+    if member.healthy:
+        return 3
+    return 1 if member.life in (Life.RUNNING, Life.PENDING) else 0
 
 
 def health_known(observed: Observed) -> bool:
@@ -264,7 +280,9 @@ def is_cut_off(desired: Desired, observed: Observed) -> bool:
 def number_of(slot: str | None) -> int | None:
     """The replica number of a slot label; None if the label is not a valid number."""
     plain = slot is not None and slot.isascii() and slot.isdecimal() and len(slot) <= NUMBER_DIGITS_MAX
-    return int(slot) if slot is not None and plain and int(slot) else None
+    if slot is None or not plain:
+        return None
+    return int(slot) or None
 
 
 def is_newer(one: Member, other: Member) -> bool:
@@ -294,10 +312,10 @@ def is_exit_count(failure: ActionFailure) -> bool:
 # --- Falling back to the settled template
 
 
-def is_settled(desired: Desired, one: Member | Entry) -> bool:
+def is_settled(desired: Desired, member: Member | Entry) -> bool:
     """Whether an outdated member has the settled template."""
-    is_old = one.fingerprint == desired.settled and not is_current(desired, one)
-    return bool(desired.settled) and is_old and one.source in desired.sources
+    is_old = member.fingerprint == desired.settled and not is_current(desired, member)
+    return bool(desired.settled) and is_old and member.source in desired.sources
 
 
 def uses_settled(census: Census, now_s: float) -> bool:
@@ -310,10 +328,13 @@ def uses_settled(census: Census, now_s: float) -> bool:
     if not desired.settled or desired.paused or desired.removed or desired.once or _is_proven(census):
         return False
     serving = any(m.healthy and is_settled(desired, m) for m in census.staying)
-    return serving or bool(settled_starting(census)) or settled_in_flight(census) > 0 or not census.late_in_s(now_s)
+    if serving or settled_starting(census) or settled_in_flight(census):
+        return True
+    return not census.late_in_s(now_s)  # the rollout is overdue
 
 
 def _is_proven(census: Census) -> bool:
+    """Whether an up-to-date member has been healthy for long enough."""
     least_s = proven_s(census.desired)
     return any(m.healthy and m.well_s >= least_s for m in census.current)
 
@@ -324,6 +345,7 @@ def settled_starting(census: Census) -> tuple[Member, ...]:
 
 
 def _is_coming(census: Census, member: Member) -> bool:
+    """Whether a member is still starting: neither healthy nor failed."""
     if member.life is Life.STOPPED:
         return not census.start_was_refused(member)
     return member.life not in ENDED and not member.healthy and member.health is not Health.UNHEALTHY
@@ -337,8 +359,8 @@ def settled_in_flight(census: Census) -> int:
 def lacking(census: Census, available: int) -> int:
     """The gap between `available` and the required minimum. Unreachable members are not missing (W35)."""
     desired = census.desired
-    unheard = sum(m.life is Life.UNKNOWN and not is_settled(desired, m) for m in census.staying)
-    return max(0, desired.size - desired.max_unavailable - available - unheard)
+    unreachable = sum(m.life is Life.UNKNOWN and not is_settled(desired, m) for m in census.staying)
+    return max(0, desired.size - desired.max_unavailable - available - unreachable)
 
 
 def settled_to_create(census: Census, available: int, now_s: float) -> int:
@@ -405,6 +427,7 @@ def _duplicates(census: Census) -> Mapping[str, int]:
 
 
 def _restarts(census: Census) -> Mapping[str | None, int]:
+    """The number of consecutive exits in each slot."""
     return {f.subject: f.count for f in census.ledger.failures if is_exit_count(f)}
 
 
@@ -437,7 +460,10 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
 
 
 def _record_service_completion(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
-    """A service completes as a whole. One that is no job is supervised again once it runs with the same spec."""
+    """Record in the ledger whether a Swarm service has completed.
+
+    A service completes as a whole. One that is no job is supervised again once it runs with the same spec.
+    """
     is_unknown = not desired.fingerprint if observed.members else bool(desired.hold)
     if is_unknown or not observed.complete:
         return ledger

@@ -30,7 +30,10 @@ class Recurrence:
 
 
 def overdue_s(work: Recurrence) -> float:
-    """When a second due time has passed, or one was missed by an hour. An attempt gets some time to succeed."""
+    """The time at which the work is overdue: a second due time has passed, or one was missed by an hour.
+
+    An attempt that is under way gets some time to succeed.
+    """
     _, second_s, third_s = _next_three(work.schedule, work.timezone, work.since_s)
     late_s = min(second_s + max(STARTING_S, work.grace_s), third_s if work.is_replaced else math.inf)
     lost = (due_s + LATE_MAX_S for due_s, noted_s in work.missed if work.since_s < due_s <= noted_s - LATE_MAX_S)
@@ -39,4 +42,5 @@ def overdue_s(work: Recurrence) -> float:
 
 @lru_cache(maxsize=4096)
 def _next_three(schedule: str, timezone: str, time_s: float) -> tuple[float, ...]:
+    """The next three due times after `time_s`. Those that the schedule lacks are infinite."""
     return tuple(islice(chain(timetable(schedule, timezone).after(time_s), repeat(math.inf)), 3))

@@ -66,11 +66,14 @@ def _candidates(census: Census) -> Sequence[str]:
     count = min(len(sources), desired.size + desired.max_surge + sum(map(len, taken)) + 1)
     first = crc32(desired.key.name.encode())
     near = [sources[(first + n) % len(sources)] for n in range(count)]
-    return [*near, *sorted(s for s in (observed.silent | census.mute).difference(near) if s in sources)]
+    return [*near, *sorted(s for s in (observed.silent | census.unresponsive).difference(near) if s in sources)]
 
 
-class Places:
-    """The load on each source during planning. Drafted actions count like actions in flight."""
+class SourcePicker:
+    """Chooses the source for each new replica, by the load on each source during planning.
+
+    Drafted actions count like actions in flight.
+    """
 
     def __init__(self, census: Census, now_s: float) -> None:
         self._desired = census.desired
@@ -80,16 +83,18 @@ class Places:
         """Members on each source once all actions have finished."""
         self._held = self._load + Counter(m.source for m in census.leaving)
         """The load plus members being removed, which hold their ports until they are gone."""
-        there: tuple[Member | Entry, ...] = (*census.staying, *census.creating)
-        self._last = Counter(one.source for one in there if self._lasts(one))
+        members: tuple[Member | Entry, ...] = (*census.staying, *census.creating)
+        self._lasting = Counter(member.source for member in members if self._lasts(member))
         """Replicas on the current template, so that the spread is even after the rollout."""
-        self._doubted = {s: f for s in self._order if (f := census.failure(s, ActionKind.CREATE)) is not None}
+        self._failed_creations = {s: f for s in self._order if (f := census.failure(s, ActionKind.CREATE)) is not None}
+        """Sources on which a creation has failed. They are chosen late until their back-off ends."""
         self._failing = failing(census.ledger, now_s)
         self._throttled = census.throttled
-        self._mute = census.mute
+        self._unresponsive = census.unresponsive
         self._throttled_for_settled = census.throttled_for_settled
         trying = {e.source for e in census.ledger.entries if e.kind is ActionKind.CREATE}
-        self.silent = [s for s in self._order if s in census.observed.silent or s in census.mute & trying]
+        self.silent = [s for s in self._order if s in census.observed.silent or s in census.unresponsive & trying]
+        """Sources that are unreachable, or that left a creation unanswered and have another in flight."""
         waiting = {s for s, failure in census.pulls.items() if failure.retry_s > now_s or s in trying}
         """Sources whose failed pull is in back-off or is being retried now (W32, W33)."""
         answering = [s for s in self._order if s not in census.observed.lost.union(self.silent)]
@@ -97,9 +102,9 @@ class Places:
         self._open_for_settled = [s for s in answering if s not in waiting or not census.pulls[s].settled]
         """Includes sources on which only the new image failed to pull."""
 
-    def choose(self, kept: bool = False) -> str | None:
-        """The source for the next replica; None if none has room. `kept` selects the settled template."""
-        places = self._open_for_settled if kept else self._open
+    def choose(self, from_settled: bool = False) -> str | None:
+        """The source for the next replica; None if none has room. `from_settled` selects the settled template."""
+        places = self._open_for_settled if from_settled else self._open
         return min((s for s in places if self._has_room(self._held[s])), key=self._rank, default=None)
 
     def will_have_room(self) -> bool:
@@ -111,35 +116,38 @@ class Places:
 
     def _rank(self, source: str) -> tuple[bool, bool, int, int, int]:
         """Sort key, best first. Failing sources come last; otherwise they would win for being empty."""
-        doubt = self._doubted.get(source)
-        is_doubted = doubt is not None and doubt.retry_s > self._now_s
-        return (source in self._failing, is_doubted, self._last[source], self._load[source], self._order[source])
+        failure = self._failed_creations.get(source)
+        is_backing_off = failure is not None and failure.retry_s > self._now_s
+        return (source in self._failing, is_backing_off, self._lasting[source], self._load[source], self._order[source])
 
-    def add(self, source: str, kept: bool = False) -> None:
+    def add(self, source: str, from_settled: bool = False) -> None:
         """Account for a drafted creation."""
         self._load[source] += 1
         self._held[source] += 1
-        self._last[source] += not kept
+        if not from_settled:
+            self._lasting[source] += 1
         if source in self._throttled and source in self._open:
             self._open.remove(source)
         if source in self._throttled_for_settled:
             self._open_for_settled.remove(source)
-        if source in self._mute:
+        if source in self._unresponsive:
             self.silent.append(source)
 
     def leave(self, member: Member) -> None:
         """Account for a drafted removal."""
         self._load[member.source] -= 1
-        self._last[member.source] -= self._lasts(member)
+        if self._lasts(member):
+            self._lasting[member.source] -= 1
 
-    def _lasts(self, one: Member | Entry) -> bool:
-        return bool(self._desired.paused) or is_current(self._desired, one)
+    def _lasts(self, member: Member | Entry) -> bool:
+        """Whether a member stays after the rollout."""
+        return bool(self._desired.paused) or is_current(self._desired, member)
 
 
 # --- Batch size
 
 STREAK_FULL = 15
-"""Batching ends after 1 + 2 + 4 + 8 successful creations (F2)."""
+"""The number of successful creations, 1 + 2 + 4 + 8, after which batching ends (F2)."""
 
 
 def batch(census: Census) -> int:
@@ -157,12 +165,14 @@ def batch(census: Census) -> int:
     streak = census.ledger.streak + made
     if streak >= STREAK_FULL:
         return max(0, room)
-    return 0 if len(counted) > made else max(0, min(room, _doubling(streak)))
+    if len(counted) > made:  # the previous batch is still being created
+        return 0
+    return max(0, min(room, _doubling(streak)))
 
 
 def _is_throttled(census: Census, entry: Entry) -> bool:
-    alone = census.throttled_for_settled if is_settled(census.desired, entry) else census.throttled
-    return entry.source in alone
+    throttled = census.throttled_for_settled if is_settled(census.desired, entry) else census.throttled
+    return entry.source in throttled
 
 
 def _doubling(streak: int) -> int:

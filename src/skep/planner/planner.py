@@ -3,6 +3,10 @@
 Each step adds actions to a draft, in execution order: clean up, remove surplus, restart, repair in place, remove
 unhealthy and outdated members, then create missing and new ones. Removals come first so that a plan accounts for its
 own removals, and planning again while it runs adds nothing. For managers, `quorum` allows one safe change at a time.
+
+`_MACHINES_AND_SERVICES`, `_HOSTS` and `_NUMBERED` list the steps for each kind of member. `members.py`
+defines the terms, such as numbered, pets and cattle. The functions at the end sum up the whole effect of a
+change, for `skep plan` and the log.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -60,6 +64,7 @@ Step = Callable[[Draft], None]
 
 
 def _steps(desired: Desired) -> Iterable[Step]:
+    """The steps for this kind of object, in order."""
     if desired.hosts:
         return (_remove_all, hosts.name_changes) if desired.removed else _HOSTS
     if desired.removed:
@@ -84,28 +89,26 @@ def _stop_all(draft: Draft) -> None:
     observed = draft.census.observed
     if away := observed.silent | observed.lost | observed.unlisted:
         draft.note_silent(away, "containers may still run there")
-    for member in () if observed.deployed_elsewhere else draft.untouched():
+    if observed.deployed_elsewhere:
+        return
+    for member in draft.untouched():
         if member.life is Life.RUNNING and not (member.foreign and draft.census.desired.numbered):
             draft.try_act(Action(ActionKind.STOP, Reason.STOPPING, member.slot, member.id))
 
 
 def _clean_up(draft: Draft) -> None:
+    """Remove the Swarm nodes of machines that no longer exist."""
     for member in draft.census.gone:
         draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
 
 
 def _update_in_place(draft: Draft) -> None:
+    """Adopt foreign members, update outdated services and repair drift. Note the members' failures."""
     desired = draft.census.desired
     for member in draft.untouched():
         tried_again = bool(member.failed) and _is_retry(draft.census)
         outdated = desired.in_place and (not is_current(desired, member) or member.rolled_back or tried_again)
-        if member.failed and not outdated:
-            kind = NoteKind.JOB_FAILED if desired.once else NoteKind.RETRIES_EXHAUSTED
-            draft.note(kind, detail=member.detail)
-        elif member.server_exit and not outdated:
-            draft.note(NoteKind.SERVER_EXITED, detail=member.server_exit)
-        elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
-            draft.note(member.trouble, detail=member.detail, cause=member.cause)
+        _note_failures(draft, member, outdated=outdated)
         if member.foreign:
             _adopt(draft, member)
         elif _refused_by_cluster(draft.census, member):
@@ -118,6 +121,17 @@ def _update_in_place(draft: Draft) -> None:
             draft.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
 
 
+def _note_failures(draft: Draft, member: Member, *, outdated: bool) -> None:
+    """Note the failures of a service's tasks. Final ones are left out if it is `outdated`, and so gets new tasks."""
+    if member.failed and not outdated:
+        kind = NoteKind.JOB_FAILED if draft.census.desired.once else NoteKind.RETRIES_EXHAUSTED
+        draft.note(kind, detail=member.detail)
+    elif member.server_exit and not outdated:
+        draft.note(NoteKind.SERVER_EXITED, detail=member.server_exit)
+    elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
+        draft.note(member.trouble, detail=member.detail, cause=member.cause)
+
+
 def _is_retry(census: Census) -> bool:
     """Whether the user asked for a retry: a new generation clears `ledger.applied`.
 
@@ -127,6 +141,7 @@ def _is_retry(census: Census) -> bool:
 
 
 def _adopt_others(draft: Draft) -> None:
+    """Adopt the members that skep did not create."""
     for member in draft.untouched():
         if member.foreign:
             _adopt(draft, member)
@@ -142,8 +157,9 @@ def _refused_by_cluster(census: Census, member: Member) -> bool:
 
 
 def _remove_surplus(draft: Draft) -> None:
+    """Remove the members that the desired size or slots have no place for."""
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     extra = _extra_cattle(census, draft.awaited) if desired.slots is None else _extra_pets(census)
     if health_known(census.observed):
         extra = [m for m in extra if not draft.holds(m)]
@@ -154,11 +170,11 @@ def _remove_surplus(draft: Draft) -> None:
             continue
         superseded = member.life is Life.PENDING and not is_current(desired, member)
         reason = Reason.SUPERSEDED if superseded else Reason.SURPLUS
-        draft.remove(member, reason, limit=rollout.drains(desired))
+        draft.remove(member, reason, limit=rollout.removals_max(desired))
 
 
 def _may_go(draft: Draft, member: Member) -> bool:
-    """A member that is, or may be, healthy is removed only if enough others stay available."""
+    """Whether a surplus member may be removed. If it is, or may be, healthy, enough others must stay available."""
     if member.life is Life.RUNNING and not health_known(draft.census.observed):
         return False
     return rollout.may_leave(draft, member)
@@ -174,21 +190,25 @@ def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
     """Members above the size plus the surge of a running rollout, in removal order."""
     desired = census.desired
     left = len(census.staying)
+    if left <= desired.size:
+        return []
     to_roll = {m.id for m in census.outdated if not holds_data(desired, m)}
     outdated = len(to_roll)
     extra: list[Member] = []
     surge = 0 if rollout.is_refused(desired) else desired.max_surge
     known = [m for m in census.staying if m.life is not Life.UNKNOWN]
-    for member in in_surplus_order(desired, first_to_go(census, known, awaited)) if left > desired.size else ():
+    for member in in_surplus_order(desired, first_to_go(census, known, awaited)):
         if left <= desired.size + min(surge, outdated):
             break
         extra.append(member)
         left -= 1
-        outdated -= member.id in to_roll
+        if member.id in to_roll:
+            outdated -= 1
     return extra
 
 
 def _fill_missing(draft: Draft) -> None:
+    """Create the missing machines or the missing service."""
     desired = draft.census.desired
     room = max(0, desired.size - draft.total)
     empty: Sequence[str | None] = [None] * room
@@ -211,10 +231,12 @@ def taken_slots(census: Census) -> set[str | None]:
 
 
 def _fill_numbers(draft: Draft) -> None:
+    """Create the missing containers, except those that come from the settled template."""
     replicas.fill(draft, draft.census.desired.size - draft.total - draft.settled_waiting, Reason.MISSING)
 
 
 def _note_data(draft: Draft) -> None:
+    """Note the machines that earlier steps have kept for their pinned data."""
     census = draft.census
     if held := [census.by_id[id] for id in sorted(draft.held)]:
         draft.note(
@@ -226,7 +248,7 @@ def _note_data(draft: Draft) -> None:
 def _way_to_room(draft: Draft) -> str:
     """How a volume gets a node to move to, if none fits now."""
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     is_rolling = census.creating or census.leaving or any(m.id not in draft.held for m in census.outdated)
     if desired.hosts:
         return "add a host"
@@ -305,6 +327,7 @@ def _poll_s(draft: Draft) -> float | None:
 
 
 def _is_at_rest(draft: Draft) -> bool:
+    """Whether polling would change nothing: the object has converged, or waits for a user or a timer."""
     census = draft.census
     is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
     size = 0 if census.desired.removed or is_refused else census.desired.size
@@ -320,7 +343,10 @@ def _is_at_rest(draft: Draft) -> bool:
 
 
 def _poll_numbered_s(draft: Draft) -> float | None:
-    """Poll only for unreachable sources, stale lists and retries. Events and finished actions cover the rest."""
+    """The poll interval for containers on plain Engines; None if they need no polling.
+
+    Only unreachable sources, stale lists and retries are polled. Events and finished actions cover the rest.
+    """
     ledger = draft.census.ledger
     if draft.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
         return CONVERGING_S
@@ -345,11 +371,10 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
     census = take(desired, observed, ledger)
     what = CONTAINER if desired.key.kind is Kind.WORKLOAD else MACHINE
     coming = len(census.creating)
+    kept, surplus = _kept_and_surplus(census)
     if desired.slots is None:
-        kept, surplus = _cattle(census)
         missing = desired.size - len(kept) - coming
     else:
-        kept, surplus = _pets(census)
         missing = desired.size - len({m.slot for m in kept} | {e.slot for e in census.creating})
     stays = desired.paused or rollout.is_refused(desired)
     kept = [*kept, *(m for m in surplus if holds_data(desired, m))]
@@ -367,7 +392,7 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
 
 def held_machines(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
     """The machines that would be replaced or removed, if they held no pinned data."""
-    kept, surplus = (_cattle if desired.slots is None else _pets)(take(desired, observed, ledger))
+    kept, surplus = _kept_and_surplus(take(desired, observed, ledger))
     outdated = [] if desired.paused or rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
     return [m for m in (*outdated, *surplus) if holds_data(desired, m)]
 
@@ -379,9 +404,13 @@ def departing(desired: Desired, observed: Observed, ledger: Ledger) -> list[Memb
         return list(observed.members)
     if desired.hosts:
         return [m for m in observed.members if m.fingerprint != hosts.LISTED and not m.moves_to]
-    kept, surplus = (_cattle if desired.slots is None else _pets)(census)
+    kept, surplus = _kept_and_surplus(census)
     outdated = [] if rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
     return [*census.leaving, *outdated, *surplus]
+
+
+def _kept_and_surplus(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
+    return _cattle(census) if census.desired.slots is None else _pets(census)
 
 
 def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
@@ -392,11 +421,15 @@ def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
 
 
 def _pets(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
+    """Split members with slots into the best one of each wanted slot, and the surplus."""
     free = set(census.desired.slots or ())
     kept: list[Member] = []
     surplus: list[Member] = []
     for member in sorted(census.staying, key=lambda m: keep_order(census.desired, m)):
-        (kept if member.slot in free else surplus).append(member)
+        if member.slot in free:
+            kept.append(member)
+        else:
+            surplus.append(member)
         free.discard(member.slot)
     return kept, surplus
 
@@ -415,7 +448,10 @@ def replica_effects(there: int, wanted: int, *, current: int) -> tuple[EffectVie
 
 
 def _effect(effect: str, what: str, count: int, members: Iterable[Member] = ()) -> EffectView:
-    """Only machines lose disks. Containers keep their data in volumes, which stay."""
+    """Describe one effect on `count` members.
+
+    Only machines lose disks. Containers keep their data in volumes, which stay.
+    """
     if what == CONTAINER:
         return EffectView(effect, what, count)
     names = tuple(sorted(member.slot or member.id for member in members))

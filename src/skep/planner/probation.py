@@ -8,8 +8,9 @@ from skep.planner.restarts import CRASH_LOOP_ENDS
 
 def probation_s(census: Census) -> float:
     """Seconds until all healthy members have stayed up long enough. 0 without crashes, and for jobs."""
-    members = () if census.desired.once else census.staying
-    return max((0.0, *(_required_s(census, m) - m.well_s for m in members if m.healthy)))
+    if census.desired.once:
+        return 0.0
+    return max((0.0, *(_required_s(census, m) - m.well_s for m in census.staying if m.healthy)))
 
 
 def is_rolling_out(census: Census) -> bool:
@@ -19,7 +20,10 @@ def is_rolling_out(census: Census) -> bool:
 
 
 def _required_s(census: Census, member: Member) -> float:
-    """A crash loop ends after LASTING_MAX_S. In a rollout, a task must also outlive a single crashed predecessor."""
+    """How long a member must stay healthy, given the crashes before it.
+
+    A crash loop ends after LASTING_MAX_S. In a rollout, a task must also outlive a single crashed predecessor.
+    """
     if census.desired.numbered:
         exits = census.failure(member.slot or "", ActionKind.START)
         return LASTING_MAX_S if exits and exits.count >= CRASH_LOOP_ENDS and not exits.settled else 0.0

@@ -63,7 +63,7 @@ def _other_change(census: Census, drafted: Sequence[Action]) -> str:
 
 
 def _creation_refusal(census: Census) -> str:
-    """A manager is added only if all existing managers are reachable (N2, N3, N6)."""
+    """The reason why no manager may be added now, or "". All existing ones must be reachable (N2, N3, N6)."""
     if census.gone:
         return "a manager whose machine is gone must be removed from the Swarm first"
     missing = [m.id for m in (*census.staying, *census.leaving) if not m.healthy]
@@ -71,6 +71,7 @@ def _creation_refusal(census: Census) -> str:
 
 
 def _removal_refusal(census: Census, action: Action, member: Member) -> Note | None:
+    """The reason why this manager may not be removed now; None if it may."""
     desired = census.desired
     members = [m for m in (*census.staying, *census.gone) if m.votes or m is member]
     reachable = sum(m.healthy for m in members)
@@ -78,12 +79,14 @@ def _removal_refusal(census: Census, action: Action, member: Member) -> Note | N
     if not member.healthy:
         if len(members) == 1:
             return _waiting(_ONLY_ONE)
-        return _waiting(too_few) if member.votes and not may_remove_unreachable(reachable, len(members)) else None
+        loses_quorum = member.votes and not may_remove_unreachable(reachable, len(members))
+        return _waiting(too_few) if loses_quorum else None
     target = desired.size if action.reason is Reason.SURPLUS else len(members)
     overridden = desired.max_unavailable > 0
     if may_remove_reachable(reachable, len(members), target, overridden=overridden):
         return None
     if reachable < len(members):
         return _waiting(too_few)
-    no_spare = Note(NoteKind.ROLL_REFUSED, detail=f"removing one of {len(members)} managers {_NO_SPARE}")
-    return _waiting(_ONLY_ONE) if len(members) == 1 else no_spare
+    if len(members) == 1:
+        return _waiting(_ONLY_ONE)
+    return Note(NoteKind.ROLL_REFUSED, detail=f"removing one of {len(members)} managers {_NO_SPARE}")

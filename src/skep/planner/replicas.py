@@ -1,4 +1,7 @@
-"""Plans numbered replicas: fills slots and removes exited containers."""
+"""Plans the containers of a workload on plain Engines: fills their numbered slots and removes exited ones.
+
+The settled template is the last one that was fully rolled out. `members.py` defines the other terms.
+"""
 
 from collections.abc import Iterator
 from itertools import count, islice
@@ -34,18 +37,17 @@ def fill(draft: Draft, room: int, reason: Reason) -> None:
 def fill_from_settled(draft: Draft) -> None:
     """Until a new member is proven, restore the required minimum from the settled template (W42, W45)."""
     census = draft.census
-    desired = draft.census.desired
-    room = min(
-        members.settled_to_create(census, draft.available, draft.now_s), desired.size + desired.max_surge - draft.total
-    )
+    desired = census.desired
+    missing = members.settled_to_create(census, draft.available, draft.now_s)
+    room = min(missing, desired.size + desired.max_surge - draft.total)
     if room <= 0 or _is_blocked(draft):
         return
     held, vacated = _taken(draft)
     slots = list(islice(settled_candidates(census, held, vacated), room))
     draft.reserve_for_settled(slots)
     for slot in slots:
-        if not _waits(draft, slot, kept=True):
-            draft.create_numbered(slot, Reason.MISSING, kept=True)
+        if not _waits(draft, slot, from_settled=True):
+            draft.create_numbered(slot, Reason.MISSING, from_settled=True)
 
 
 def settled_candidates(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
@@ -98,10 +100,10 @@ def _is_blocked(draft: Draft) -> bool:
     return bool(hold or draft.census.observed.unlisted)
 
 
-def _waits(draft: Draft, slot: str, *, kept: bool = False) -> bool:
+def _waits(draft: Draft, slot: str, *, from_settled: bool = False) -> bool:
     """Whether a slot is in back-off or out of attempts. Settled exits do not delay the new template (W30, W38)."""
     failure = draft.census.failure(slot, ActionKind.START)
-    if failure is None or (failure.settled and not kept):
+    if failure is None or (failure.settled and not from_settled):
         return False
     if is_exhausted(draft.census.desired, failure):
         return True
@@ -118,7 +120,7 @@ def must_create_first(draft: Draft) -> bool:
     only room may be on a failing engine.
     """
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     if not desired.numbered or desired.per_source_max or any(is_current(desired, m) for m in census.observed.members):
         return False
     coming = any(is_current(desired, e) for e in census.creating)
@@ -141,7 +143,7 @@ def note_problems(draft: Draft) -> None:
         silent = ", ".join(sorted(census.observed.silent))
         draft.note(NoteKind.PARTITION_SUSPECTED, detail=f"containers on {silent} are not replaced")
     if census.observed.silent:
-        words = (census.observed.why, _unheard(census))
+        words = (census.observed.why, _explain_unlisted(census))
         draft.note_silent(census.observed.silent, "; ".join(text for text in words if text))
 
 
@@ -164,7 +166,7 @@ def note_blocked_deletion(draft: Draft) -> None:
         draft.note_silent(away, f"the deletion cannot finish until {until} removed from the settings")
 
 
-def _unheard(census: Census) -> str:
+def _explain_unlisted(census: Census) -> str:
     """Name the unlisted sources, which may hold the missing containers."""
     unlisted = ", ".join(sorted(census.observed.unlisted))
     return f"missing containers may still exist on {unlisted} (no response since skep started)" if unlisted else ""
@@ -178,7 +180,7 @@ def remove_exited(draft: Draft) -> None:
     engine creates the replacement first.
     """
     census = draft.census
-    last = last_exited(draft.census.dead)
+    last = last_exited(census.dead)
     occupied = {m.slot for m in (*census.staying, *census.leaving) if m.life not in ENDED}
     coming = {e.slot for e in census.creating} | {a.slot for a in draft.actions if a.kind is ActionKind.CREATE}
     used = occupied | coming | draft.openings | census.desired.done

@@ -22,7 +22,7 @@ START_BASE_S = 10.0
 """The first restart is immediate, the second comes after 10 s, then 20, 40, … (W30)."""
 
 JITTER = 0.1
-"""±10 %, so that objects that failed together do not retry together (W30)."""
+"""The random spread of a delay: ±10 %, so that objects that failed together do not retry together (W30)."""
 
 
 def create_delay_s(failures: int, unit: float) -> float:
@@ -42,7 +42,7 @@ def _jittered(delay_s: float, unit: float) -> float:
 # --- Exits already seen
 
 ID_CHARS = 12
-"""Docker's short ID. 10,000 exited containers take 150 KiB of a 512 KiB record."""
+"""The stored length of a container's ID: Docker's short ID. 10,000 take 150 KiB of a 512 KiB record."""
 
 UNSEEN = (Ended(EVERYTHING, heard=False),)
 """The value of `Ledger.ended` before a generation's first observation."""
@@ -75,6 +75,7 @@ def record_seen_exits(known: Iterable[Ended], observed: Observed) -> tuple[Ended
 
 
 def _dead(observed: Observed) -> dict[str, set[str]]:
+    """The short IDs of the exited containers, by source."""
     dead: dict[str, set[str]] = {}
     for member in observed.members:
         if member.life is Life.DEAD:
@@ -140,7 +141,10 @@ def _last_exited(desired: Desired, observed: Observed, ledger: Ledger) -> dict[s
 
 
 def _is_counted(desired: Desired, member: Member) -> bool:
-    """Exits of the settled template count too, because a rollout may create more of it. Older ones do not."""
+    """Whether the member's exit counts: it has the desired template, or the settled one.
+
+    The latter counts because a rollout may create more of it. Older templates do not.
+    """
     return is_current(desired, member) or is_settled(desired, member)
 
 
@@ -169,8 +173,9 @@ def _is_wanted(desired: Desired, slot: str) -> bool:
 
 
 def _bounded(counts: dict[tuple[str, ActionKind], ActionFailure]) -> dict[tuple[str, ActionKind], ActionFailure]:
+    """The failures with at most COUNTS_MAX exit counts, the highest ones."""
     slots = sorted((f for f in counts.values() if is_exit_count(f)), key=lambda f: (-f.count, -f.retry_s, f.subject))
     surplus = {f.subject for f in slots[COUNTS_MAX:]}
-    return (
-        {key: f for key, f in counts.items() if not (is_exit_count(f) and f.subject in surplus)} if surplus else counts
-    )
+    if not surplus:
+        return counts
+    return {key: f for key, f in counts.items() if not (is_exit_count(f) and f.subject in surplus)}

@@ -1,4 +1,7 @@
-"""Replaces outdated members within the surge and availability limits, and detects failed rollouts (W41-W47, N35)."""
+"""Replaces outdated members within the surge and availability limits, and detects failed rollouts (W41-W47, N35).
+
+`members.py` defines the terms, such as proven and settled template.
+"""
 
 import math
 
@@ -20,7 +23,7 @@ from skep.planner.members import (
 from skep.planner.probation import is_rolling_out, probation_s
 
 
-def drains(desired: Desired) -> int:
+def removals_max(desired: Desired) -> int:
     """Most removals at once: `max_unavailable` machines but at least one, or containers in parallel (N15, W12)."""
     return desired.limits.parallel if desired.numbered else max(1, desired.max_unavailable)
 
@@ -37,7 +40,7 @@ def remove_old(draft: Draft) -> None:
     old = [m for m in draft.untouched() if not is_current(desired, m) and m.id not in spared]
     for member in first_to_go(draft.census, old, draft.awaited):
         if not (member.healthy and replicas.must_create_first(draft)) and may_leave(draft, member):
-            draft.remove(member, Reason.OUTDATED, limit=drains(desired))
+            draft.remove(member, Reason.OUTDATED, limit=removals_max(desired))
 
 
 def may_leave(draft: Draft, member: Member) -> bool:
@@ -77,7 +80,7 @@ def await_probation(draft: Draft) -> None:
 def note_overdue(draft: Draft) -> None:
     """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
     census = draft.census
-    progress = draft.census.ledger.progress
+    progress = census.ledger.progress
     if progress is None or census.late_at_s == math.inf:
         return
     left_s = census.late_in_s(draft.now_s)
@@ -102,7 +105,7 @@ def create_new(draft: Draft) -> None:
     An outdated machine with pinned data keeps its place, and gets no successor.
     """
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     if desired.slots is not None or not _may_roll(draft):
         return
     going = {a.member for a in draft.actions if a.kind in REMOVALS} | draft.set_aside
@@ -122,7 +125,7 @@ def create_new(draft: Draft) -> None:
 def _may_roll(draft: Draft) -> bool:
     """Whether a rollout is needed and allowed. If it is blocked, note the reason."""
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     if not census.outdated or desired.in_place or desired.paused:
         return False
     if is_refused(desired):
@@ -142,14 +145,17 @@ def note_paused(draft: Draft) -> None:
     An automatic pause is always noted, because the failed rollout is not over (W47).
     """
     census = draft.census
-    desired = draft.census.desired
+    desired = census.desired
     waits = desired.withheld or (census.outdated and not desired.in_place)
     if desired.paused and (waits or desired.given_up):
         draft.note(NoteKind.PAUSED, detail=desired.paused)
 
 
 def _is_known(draft: Draft) -> bool:
-    """Containers on an unreachable source count as unavailable, so the rollout can continue elsewhere."""
+    """Whether enough is known about the members for the rollout to continue.
+
+    Containers on an unreachable source count as unavailable, so the rollout can continue elsewhere.
+    """
     observed = draft.census.observed
     return health_known(observed) if draft.census.desired.numbered else observed.complete
 
@@ -166,7 +172,10 @@ def spare(draft: Draft) -> int:
 
 
 def allowed_unavailable(desired: Desired) -> int:
-    """Managers without a surge are replaced one at a time, whatever the setting, and only if `quorum` agrees."""
+    """The number of members that a rollout may make unavailable.
+
+    Managers without a surge are replaced one at a time, whatever the setting, and only if `quorum` agrees.
+    """
     if desired.role is Role.MANAGER:
         return 1 if desired.max_surge == 0 else 0
     return desired.max_unavailable
@@ -192,7 +201,7 @@ def why_failed(desired: Desired, observed: Observed, ledger: Ledger, now_s: floa
 
 
 def _refused(census: Census) -> str:
-    """Swarm counts failures itself. Report if it paused or rolled back the last update."""
+    """Report if the Swarm, which counts failures itself, has paused or rolled back the last update."""
     if not census.desired.in_place or census.ledger.applied != census.desired.fingerprint:
         return ""
     undone = [m for m in census.staying if m.rolled_back]

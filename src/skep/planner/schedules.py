@@ -1,4 +1,7 @@
-"""Decides what happens to the due times of a schedule. All times are wall times."""
+"""Decides what happens to the due times of a schedule: each one starts a run, is skipped, or is missed.
+
+All times are wall times.
+"""
 
 import math
 from collections.abc import Iterator
@@ -104,15 +107,19 @@ def decide(facts: ScheduleFacts, now_s: float) -> tuple[Step, ...]:
     late_s = now_s - max(due[-1], facts.turn_s)
     if late_s >= LATE_MAX_S:
         return (pass_over(RunState.MISSED, due, f"skep could not start it within {duration_text(LATE_MAX_S)}"),)
-    steps = () if facts.hold and late_s < HOLD_MAX_S else _at_due_time(facts, due[-1])
-    if len(due) == 1:
-        return steps
+    is_held = facts.hold and late_s < HOLD_MAX_S
+    steps = () if is_held else _at_due_time(facts, due[-1])
     hold = facts.hold or facts.last_hold
+    if len(due) == 1 or not (steps or hold):
+        return steps
+    # Only the latest due time can run. The earlier ones are recorded together.
+    state = RunState.SKIPPED if hold else RunState.MISSED
     why = hold or "skep could not start it before the next due time"
-    return (pass_over(RunState.SKIPPED if hold else RunState.MISSED, due[:-1], why), *steps) if steps or hold else ()
+    return (pass_over(state, due[:-1], why), *steps)
 
 
 def _at_due_time(facts: ScheduleFacts, due_s: int) -> tuple[Step, ...]:
+    """The steps for a due time that may run now, by the schedule's policy for overlapping runs."""
     if not facts.active or facts.overlap == "allow":
         return (Start(due_s),)
     if not facts.is_observed:
@@ -132,7 +139,10 @@ def _between(timetable: Timetable, after_s: float, until_s: float) -> Iterator[i
 
 
 def _last_two(timetable: Timetable, until_s: float) -> list[int]:
-    """Search backwards in growing spans. The caller knows that two exist."""
+    """The last two due times up to `until_s`. The caller knows that two exist.
+
+    The search goes backwards in growing spans.
+    """
     span_s = 2
     while len(due := [*_between(timetable, until_s - span_s, until_s)]) < 2:
         span_s *= 2

@@ -140,7 +140,7 @@ OF_GROUPS = (
     ),
     Mutant("the oldest of equals go first", "members", "        -member.created_s,\n", "        member.created_s,\n"),
     Mutant("the leader goes first", "members", "        member.leader,\n", "        not member.leader,\n"),
-    Mutant("of duplicates the sick one is kept", "members", "-2 * member.healthy", "2 * member.healthy"),
+    Mutant("of duplicates the sick one is kept", "members", "        return 3\n", "        return -1\n"),
     Mutant(
         "surplus of unknown health is removed",
         "planner",
@@ -172,7 +172,7 @@ OF_GROUPS = (
         "may_leave(draft, member):",
         "True:",
     ),
-    Mutant("a roll removes all at once", "rollout", "limit=drains(desired)", "limit=100"),
+    Mutant("a roll removes all at once", "rollout", "limit=removals_max(desired)", "limit=100"),
     Mutant(
         "only the fingerprint is compared",
         "members",
@@ -252,7 +252,7 @@ OF_GROUPS = (
         "    if desired.removed:\n        return _REMOVED_NUMBERED if desired.numbered else (_remove_all,)\n",
         "",
     ),
-    Mutant("what is not ours is removed", "draft", "if not_ours or unheard", "if unheard"),
+    Mutant("what is not ours is removed", "draft", "if not_ours or unreachable", "if unreachable"),
     Mutant(
         "an undone revision is applied again and again",
         "planner",
@@ -266,7 +266,12 @@ OF_GROUPS = (
     Mutant("data blocks the deletion of its group", "data_holds", " and not desired.removed", ""),
     Mutant("a scale-in holds although another machine could go", "data_holds", "1 if m.healthy else -1", "-1"),
     Mutant("a replacement goes in place of the failed machine", "data_holds", "1 if m.healthy else -1", "1"),
-    Mutant("a failed machine with data gets no replacement", "draft", "            self.total -= 1\n", ""),
+    Mutant(
+        "a failed machine with data gets no replacement",
+        "draft",
+        "            self.set_aside.add(member.id)\n            self.total -= 1\n",
+        "            self.set_aside.add(member.id)\n",
+    ),
     Mutant(
         "a machine with data that won't start is not replaced",
         "planner",

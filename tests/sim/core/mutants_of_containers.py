@@ -12,10 +12,10 @@ OF_CONTAINERS = (
     _numbered(
         "no batch is ever too large",
         "placement",
-        "return 0 if len(counted) > made else max(0, min(room, _doubling(streak)))",
-        "return max(0, room)",
+        "if streak >= STREAK_FULL:",
+        "if True:",
     ),
-    _numbered("batches overlap", "placement", "return 0 if len(counted) > made else", "return"),
+    _numbered("batches overlap", "placement", "if len(counted) > made:", "if False:"),
     _numbered(
         "a batch waits for starts", "placement", "made = sum(e.phase is Phase.CREATED for e in counted)", "made = 0"
     ),
@@ -32,7 +32,7 @@ OF_CONTAINERS = (
         "[e for e in under_way if not _is_throttled(census, e)]",
         "under_way",
     ),
-    _numbered("back-off of the key is ignored", "draft", "or self._creation_waits(kept)", ""),
+    _numbered("back-off of the key is ignored", "draft", "or self._creation_waits(from_settled)", ""),
     _numbered("what is on its way out takes no room", "draft", "self.total + self.going >=", "self.total >="),
     # places
     _numbered(
@@ -42,7 +42,9 @@ OF_CONTAINERS = (
         "s not in self.silent]",
     ),
     _numbered("silent sources are used", "placement", "s in census.observed.silent or", "False or"),
-    _numbered("a source that owes an answer is asked more", "placement", "or s in census.mute & trying", "or False"),
+    _numbered(
+        "a source that owes an answer is asked more", "placement", "or s in census.unresponsive & trying", "or False"
+    ),
     _numbered("ports are taken twice", "placement", "return not self._desired.per_source_max or", "return True or"),
     _numbered(
         "a port is free before its holder is gone",
@@ -53,11 +55,11 @@ OF_CONTAINERS = (
     _numbered(
         "the fullest source is filled",
         "placement",
-        "self._last[source], self._load[source]",
-        "-self._last[source], -self._load[source]",
+        "self._lasting[source], self._load[source]",
+        "-self._lasting[source], -self._load[source]",
     ),
     _numbered(
-        "one that refused is asked first", "placement", "doubt is not None and doubt.retry_s > self._now_s", "False"
+        "one that refused is asked first", "placement", "failure is not None and failure.retry_s > self._now_s", "False"
     ),
     _numbered(
         "one on which members fail is asked first", "placement", "return (source in self._failing, ", "return (False, "
@@ -72,14 +74,14 @@ OF_CONTAINERS = (
     _numbered(
         "one that refused comes after one on which members fail",
         "placement",
-        "(source in self._failing, is_doubted, ",
-        "(is_doubted, source in self._failing, ",
+        "(source in self._failing, is_backing_off, ",
+        "(is_backing_off, source in self._failing, ",
     ),
     _numbered(
         "what is drafted on a source is forgotten",
         "placement",
-        "        self._last[source] += not kept\n",
-        "        self._last[source] += 0\n",
+        "self._lasting[source] += 1",
+        "self._lasting[source] += 0",
     ),
     _numbered(
         "a source that was never heard is taken for empty",
@@ -110,8 +112,8 @@ OF_CONTAINERS = (
     _numbered(
         "an image that one engine can't get holds up all others",
         "members",
-        "return self.mute.union(self.pulls)",
-        "return self.mute",
+        "return self.unresponsive.union(self.pulls)",
+        "return self.unresponsive",
     ),
     _numbered("an image that can't be had is not told", "replicas", "    _note_failed_pulls(draft)\n", ""),
     _numbered(
@@ -286,9 +288,7 @@ OF_CONTAINERS = (
         "- len(settled_starting(census)) - settled_in_flight(census))",
         ")",
     ),
-    _numbered(
-        "a broken workload is mended by what is broken", "members", "    return serving or", "    return True or"
-    ),
+    _numbered("a broken workload is mended by what is broken", "members", "    if serving or", "    if True or"),
     _numbered(
         "what is made as before leaves before it serves",
         "rollout",

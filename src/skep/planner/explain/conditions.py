@@ -46,6 +46,7 @@ _NOTED = {
     NoteKind.IMAGE_PULL_FAILED: ConditionType.IMAGE_PULL_FAILED,
     NoteKind.PARTITION_SUSPECTED: ConditionType.PARTITION_SUSPECTED,
 }
+"""The condition that each kind of note sets."""
 
 DOUBLINGS_MAX = 10
 """Number of exits after which the required healthy time stops doubling."""
@@ -132,8 +133,10 @@ def _lasting_s(census: Census, member: Member) -> float:
     """The healthy time required of a member. For a service, only exits that Swarm remembers count."""
     asked_s = census.desired.lasting_s
     count = census.failure(member.slot or "", ActionKind.START)
-    ends = bool(member.detail) if census.desired.in_place else count.count if count else 0
-    return max(asked_s, min(LASTING_MAX_S, asked_s * 2.0 ** min(ends, DOUBLINGS_MAX)))
+    exits = count.count if count else 0
+    if census.desired.in_place:
+        exits = 1 if member.detail else 0
+    return max(asked_s, min(LASTING_MAX_S, asked_s * 2.0 ** min(exits, DOUBLINGS_MAX)))
 
 
 def conditions(
@@ -168,7 +171,8 @@ def conditions(
         stated.append(Condition(ConditionType.UNOWNED, True, "LeftAlone", observed.beside))
     if observed.images_missing:
         stated.append(Condition(ConditionType.IMAGE_MISSING, True, "ImageMissing", observed.images_missing))
-    if (lookup := desired.unresolved) and (lookup.was_provided or lookup.failure is not LookupFailure.MISSING):
+    lookup = desired.unresolved
+    if lookup and (lookup.was_provided or lookup.failure is not LookupFailure.MISSING):
         # Nodes may hold an image that no registry has. If they do not, the pull reports it.
         reason = "ImageUnresolved" if lookup.was_provided else "Unpinned"  # the latter is usual without internet
         stated.append(Condition(ConditionType.IMAGE_UNRESOLVED, True, reason, lookup.message))
@@ -176,7 +180,8 @@ def conditions(
         stated.append(Condition(ConditionType.LOGIN_FAILED, True, "LoginFailed", observed.logins_failed))
     if observed.promoted_by_hand:
         stated.append(Condition(ConditionType.DRIFTED, True, "PromotedByHand", observed.promoted_by_hand))
-    if (volume := desired.volume_trouble) and not any(c.type is volume.type for c in stated):
+    volume = desired.volume_trouble
+    if volume and not any(c.type is volume.type for c in stated):
         if volume.type is ConditionType.WAITING_FOR_VOLUME:  # the reason why Swarm finds no node
             stated = [c for c in stated if c.type is not ConditionType.UNPLACEABLE]
         stated.append(Condition(volume.type, True, volume.reason, f"{volume.cause}. {volume.advice}"))
@@ -198,20 +203,12 @@ def _since(condition: Condition, before: tuple[bool, float] | None, wall_s: floa
 
 
 def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
+    """The condition Available, or Complete for a job."""
     if census.desired.stopped:
         return Condition(ConditionType.AVAILABLE, True, "MinimumReplicasAvailable", "0 of 0")
     no_count = UNREADABLE if EVERYTHING in observed.silent else UNSEEN
     if census.desired.once:
-        done = len(census.desired.done)
-        left = census.desired.size
-        if census.desired.in_place and left and not census.staying:
-            return Condition(ConditionType.COMPLETE, False, "Running", no_count)
-        if census.desired.in_place:
-            done = sum(m.completed for m in census.staying)
-            left = sum(m.wanted - m.completed for m in census.staying)
-        failed = any(n.kind is NoteKind.JOB_FAILED for n in plan.notes)
-        reason = ("Failed" if failed else "Running") if left else "Completed"
-        return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
+        return _complete(census, plan, no_count)
     if census.desired.in_place and census.desired.size and not census.staying:
         return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", no_count)
     if census.desired.size and observed.elsewhere:
@@ -223,7 +220,26 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
     return Condition(ConditionType.AVAILABLE, enough, reason, f"{ready} of {wanted}")
 
 
+def _complete(census: Census, plan: Plan, no_count: str) -> Condition:
+    """The condition Complete of a job. `no_count` is the message while its service is missing."""
+    done = len(census.desired.done)
+    left = census.desired.size
+    if census.desired.in_place and left and not census.staying:
+        return Condition(ConditionType.COMPLETE, False, "Running", no_count)
+    if census.desired.in_place:
+        done = sum(m.completed for m in census.staying)
+        left = sum(m.wanted - m.completed for m in census.staying)
+    if not left:
+        reason = "Completed"
+    elif any(n.kind is NoteKind.JOB_FAILED for n in plan.notes):
+        reason = "Failed"
+    else:
+        reason = "Running"
+    return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
+
+
 def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> Condition:
+    """The condition Progressing. It is false if a user has to act."""
     if elsewhere := census.observed.deployed_elsewhere:
         return Condition(ConditionType.PROGRESSING, False, DEPLOYED_ELSEWHERE, elsewhere)
     if desired.stopped:
@@ -240,7 +256,12 @@ def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> 
         return Condition(ConditionType.PROGRESSING, True, "Complete")
     if desired.undone and not _was_complete(desired, census.ledger):
         return Condition(ConditionType.PROGRESSING, False, ConditionType.ROLLED_BACK.value, desired.undone)
-    reason = REMOVING if desired.removed else "Repairing" if settled == desired.generation else "Updating"
+    if desired.removed:
+        reason = REMOVING
+    elif settled == desired.generation:
+        reason = "Repairing"
+    else:
+        reason = "Updating"
     return Condition(ConditionType.PROGRESSING, True, reason, next((m.error for m in census.staying if m.error), ""))
 
 
@@ -280,6 +301,7 @@ def _type(message: str, kind: ActionKind) -> ConditionType:
 
 
 def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
+    """A condition for the first note of each type. `ahead_s` is wall time minus planner time."""
     found = {}
     for note in plan.notes:
         kind = _NOTED.get(note.kind)
@@ -315,7 +337,7 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
 
 
 def _better(seen: RolloutProgress, before: RolloutProgress | None) -> RolloutProgress:
-    """Keep the best counts, so that replacing a crash-looping replica does not count as progress."""
+    """Merge the progress with the best counts so far, so that replacing a crash-looping replica is no progress."""
     if before is None:
         return seen
     if not (seen.complete or _is_closer(seen, before)):

@@ -1,4 +1,8 @@
-"""Predicts the effect of draining a node on each service that runs there."""
+"""Predicts the effect of draining a node on each service that runs there.
+
+An effect is `move` (each replacement starts first), `replace` (a replica stops first) or `stop`. A *pinned* service is
+tied to the node that has its volume.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
@@ -56,7 +60,7 @@ def drain_effects(
 
 
 def _worst_first(effect: DrainEffectView) -> tuple[bool, bool]:
-    """A start without the data is worse than a wait for it."""
+    """Sort key for effects. A start without the data is worse than a wait for it."""
     return not (effect.volumes and effect.effect != "stop"), not (effect.volumes and effect.needs_force)
 
 
@@ -82,9 +86,9 @@ def _with_data(
     if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
         return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
-    on_disk = (one for one in map(mount_of, written_mounts(service)) if is_on_disk(one.driver, one.options))
-    own = (one for one in on_disk if one.type == "bind" or not (one.source and is_shared(one.source)))
-    volumes = tuple(one.source or f"the anonymous volume at {one.target}" for one in own)
+    on_disk = (mount for mount in map(mount_of, written_mounts(service)) if is_on_disk(mount.driver, mount.options))
+    own = (mount for mount in on_disk if mount.type == "bind" or not (mount.source and is_shared(mount.source)))
+    volumes = tuple(mount.source or f"the anonymous volume at {mount.target}" for mount in own)
     if not volumes:
         return effect
     if effect.effect == "stop":
@@ -105,7 +109,8 @@ def move_effects(move: DrainMove, services: Sequence[Service], tasks: Sequence[T
 
 def transfer_effect(transfer: Reservation) -> DrainEffectView:
     """The effect on a transfer that needs the node."""
-    noun, name = ("stack", transfer.stack) if transfer.stack else ("volume", transfer.volume)
+    noun = "stack" if transfer.stack else "volume"
+    name = transfer.stack or transfer.volume
     wait = wait_command(noun, name, transfer.kind)
     detail = f"the {transfer.kind} of this {noun} would fail; wait for it with `{wait}`"
     return DrainEffectView(name, 0, 0, "stop", detail, needs_force=True)
@@ -113,14 +118,19 @@ def transfer_effect(transfer: Reservation) -> DrainEffectView:
 
 def harm(effects: Sequence[DrainEffectView]) -> str:
     """Describe the effects that need --force, with all others that leave data behind. Empty if none needs it."""
-    told = (one for one in effects if one.needs_force or (one.volumes and one.effect != "stop"))
-    return "; ".join(f"{one.service}: {one.detail}" for one in told) if any(e.needs_force for e in effects) else ""
+    if not any(effect.needs_force for effect in effects):
+        return ""
+    harmful = (effect for effect in effects if effect.needs_force or (effect.volumes and effect.effect != "stop"))
+    return "; ".join(f"{effect.service}: {effect.detail}" for effect in harmful)
 
 
 def _effect(
     node: Node, service: Service, running: Sequence[Task], scheduler: Scheduler, stays: bool
 ) -> DrainEffectView:
-    """`stays`: no update may move the service's replicas, so they stay until the drain stops them."""
+    """The effect on a service's replicas, apart from its data.
+
+    With `stays`, no update may move the replicas, so they stay until the drain stops them.
+    """
     here = sum(task.node_id == node.id for task in running)
     stop = DrainEffectView(service.name, here, len(running), "stop", "", needs_force=bool(here))
     mode = object_at(service.spec, "Mode")

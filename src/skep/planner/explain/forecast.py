@@ -25,7 +25,7 @@ from skep.planner.members import (
     proven_s,
     take,
 )
-from skep.planner.placement import Places
+from skep.planner.placement import SourcePicker
 from skep.planner.planner import taken_slots
 from skep.planner.replicas import candidates, settled_candidates
 from skep.planner.restarts import is_exhausted
@@ -83,12 +83,19 @@ class Forecast:
         if held:
             return Next(WAITS(why=held))
         if member.life is Life.UNKNOWN:
-            return self._unheard(member)
+            return self._of_unreachable(member)
         if member.life is Life.STOPPED or self.desired.stopped:
             return Next("" if self.desired.stopped else "started")
-        of_machine = self._of_host if self.desired.hosts else self._of_machine
-        of_machine = self._of_holder if holds_data(self.desired, member) else of_machine
-        return self._of_numbered(member) if self.desired.numbered else of_machine(member)
+        return self._by_kind(member)
+
+    def _by_kind(self, member: Member) -> Next:
+        if self.desired.numbered:
+            return self._of_numbered(member)
+        if holds_data(self.desired, member):
+            return self._of_holder(member)
+        if self.desired.hosts:
+            return self._of_host(member)
+        return self._of_machine(member)
 
     def entry_of(self, member: Member) -> Entry | None:
         """The action in flight on a member, including its creation."""
@@ -143,7 +150,7 @@ class Forecast:
         names = {member.id, member.slot} - {"", None}
         return next((n.detail for n in self.plan.notes if n.kind in noted and n.subject in names), "")
 
-    def _unheard(self, member: Member) -> Next:
+    def _of_unreachable(self, member: Member) -> Next:
         """The next step for a member on an unreachable source (W35, W36)."""
         if self.observed.partitioned:
             return Next("kept: most engines are unreachable; assuming a network partition")
@@ -153,6 +160,7 @@ class Forecast:
         return Next("declared lost and replaced", 0.0 if lost_s is None else max(self.now_s, lost_s))
 
     def _opened(self, slot: str) -> Next:
+        """The next step for an empty slot."""
         if self.desired.hold:
             return Next(WAITS(why=self.desired.hold))
         if slot in self._settled_numbers:
@@ -161,6 +169,7 @@ class Forecast:
         return self._of_number(slot) if self.desired.numbered else self._of_slot(slot)
 
     def _empty(self) -> Sequence[str]:
+        """The slots to fill whose creation has not started."""
         desired = self.desired
         census = self._census
         room = desired.size - len(census.staying) - len(census.creating)
@@ -200,12 +209,14 @@ class Forecast:
 
     @cached_property
     def _taken_numbers(self) -> tuple[set[str | None], set[str | None]]:
+        """Two sets of slots: those in use or completed, and those being vacated."""
         census = self._census
         held = {m.slot for m in census.staying} | self.desired.done
         held |= {e.slot for e in self.ledger.entries if e.kind is ActionKind.CREATE}
         return held, {m.slot for m in census.leaving if m.life not in ENDED}
 
     def _room_to_roll(self) -> int:
+        """The number of new replicas that the rollout may create now."""
         desired = self.desired
         census = self._census
         if not census.outdated or desired.paused or desired.hold:
@@ -215,10 +226,12 @@ class Forecast:
         return min(desired.size + desired.max_surge - total, desired.size - new + len(self._settled_numbers))
 
     def _of_number(self, slot: str) -> Next:
-        kept = slot in self._settled_numbers
+        """The next step for a missing container."""
+        from_settled = slot in self._settled_numbers
         ended = self.restarts(slot)
         refused = self._census.failure("", ActionKind.CREATE)
-        ended = None if ended is not None and ended.settled and not kept else ended
+        if ended is not None and ended.settled and not from_settled:
+            ended = None  # exits of the settled template do not delay the new one
         why = ended.message if ended else ""
         if self.observed.unlisted:
             return Next(f"waits for the container list of {_names(self.observed.unlisted)}", error=why)
@@ -226,24 +239,24 @@ class Forecast:
             return Next(NOT_REPLACED, error=why)
         if ended is not None and ended.retry_s > self.now_s:
             return Next("replaced", ended.retry_s, why)
-        if refused is not None and refused.retry_s > self.now_s and (refused.settled or not kept):
+        if refused is not None and refused.retry_s > self.now_s and (refused.settled or not from_settled):
             return Next("retried", refused.retry_s, refused.message)
-        return self._placed(why, kept)
+        return self._placed(why, from_settled)
 
-    def _placed(self, why: str, kept: bool) -> Next:
+    def _placed(self, why: str, from_settled: bool) -> Next:
         """The next step for a replica that needs an engine (W32, W34)."""
-        places = Places(self._census, self.now_s)
+        picker = SourcePicker(self._census, self.now_s)
         pulls = self._census.pulls
-        if places.choose(kept) is not None:
+        if picker.choose(from_settled) is not None:
             return Next("created next", error=why)
         if pulls:
             due = min(pulls.values(), key=lambda f: (f.retry_s, f.subject))
             asked = Next(f"image pull retried on {due.subject}", due.retry_s, of_source(due.subject, due.message))
             return asked if due.retry_s > self.now_s else Next("created next", error=asked.error)
-        if places.will_have_room():
+        if picker.will_have_room():
             return Next("created after another replica is removed", error=why)
-        if places.silent:
-            return Next(f"created when {_names(places.silent)} responds", error=why)
+        if picker.silent:
+            return Next(f"created when {_names(picker.silent)} responds", error=why)
         return Next("created when an eligible engine is free", error=why)
 
     def _of_numbered(self, member: Member) -> Next:
@@ -283,7 +296,7 @@ class Forecast:
 
     @cached_property
     def _last_exited(self) -> Mapping[str | None, Member]:
-        """The last exited container represents its slot until the next creation starts."""
+        """The last exited container of each slot. It represents the slot until the next creation starts."""
         return last_exited(self._census.dead)
 
     @cached_property
@@ -310,6 +323,7 @@ class Forecast:
     # --- Machines
 
     def _of_slot(self, slot: str) -> Next:
+        """The next step for a missing machine."""
         failure = self._census.failure(slot, ActionKind.CREATE)
         if failure is None:
             return Next("created next")
@@ -329,22 +343,26 @@ class Forecast:
             return self._of_old_machine(kinds)
         if member.drift:
             return Next("repaired in place")
-        if member.sick_s > 0:
-            at_s = self.look_s + replaced_in_s(desired, member)
-            kept = "kept while drained" if member.in_maintenance else "kept until skep can reach it"
-            return (
-                Next(kept) if member.in_maintenance or member.unreached else Next("replaced if still unhealthy", at_s)
-            )
-        return Next()
+        return self._of_unhealthy(member) if member.sick_s > 0 else Next()
+
+    def _of_unhealthy(self, member: Member) -> Next:
+        if member.in_maintenance:
+            return Next("kept while drained")
+        if member.unreached:
+            return Next("kept until skep can reach it")
+        return Next("replaced if still unhealthy", self.look_s + replaced_in_s(self.desired, member))
 
     def _of_holder(self, member: Member) -> Next:
+        """The next step for a machine with pinned data."""
         if member.healthy and is_current(self.desired, member):
             return Next("repaired in place" if member.drift else "")
         return Next(f"kept for volume {', '.join(member.volumes)}")
 
     def _of_host(self, member: Member) -> Next:
         if not is_current(self.desired, member):
-            return Next("freed" if self.desired.frees else "demoted" if member.moves_to else "removed")
+            if self.desired.frees:
+                return Next("freed")
+            return Next("demoted" if member.moves_to else "removed")
         if member.life is Life.GONE:
             return Next("joined again after its old node is removed")
         return Next() if member.healthy else Next("kept: skep never replaces a host")

@@ -29,7 +29,7 @@ ADVICE = {
     **dict.fromkeys(("ReceiverFailed", "CheckFailed", "RetentionFailed"), _CHANGED),
     **dict.fromkeys(("DeployedElsewhere", "RemovedElsewhere", "ImageUnresolved"), _UNCHANGED),
 }
-"""By reason. `{advice}` stands for the usual advice."""
+"""The advice in an installation, by a problem's reason. `{advice}` stands for the usual advice."""
 
 
 def in_installation(problem: ProblemView) -> ProblemView:

@@ -43,7 +43,7 @@ NONE = "none"
 EMPTY = '""'
 
 CONTAINER_ID_SHOWN = 12
-"""As `docker ps` shows it."""
+"""The characters of a container's ID that messages show, as in `docker ps`."""
 
 _WHY = {
     Reason.MISSING: "required by the spec, but missing",
@@ -72,10 +72,10 @@ UNSEEN = "no service found"
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
+# The reasons of the Progressing condition while a stop is in force. Halted: skep has stopped it for a volume.
 STOPPING = "Stopping"
 STOPPED = "Stopped"
 HALTED = "Halted"
-"""The reasons of the Progressing condition while a stop is in force."""
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
@@ -91,6 +91,7 @@ _INCOMPLETE = "an image listed in Images is missing or outdated"
 _LABELS_DIFFER = "its node's labels differ from the spec"
 
 _FOLLOW_COUNT = ("UpdateConfig.Parallelism", "UpdateConfig.Delay", "RollbackConfig.Parallelism")
+"""The fields of a service that are derived from Count."""
 
 _NOT_REPAIRED = "repair needed"
 _RENEWED = "this host's credentials have changed"
@@ -115,7 +116,7 @@ _HOST_CHANGES = {
     HostChange.FREE: ("free host {}", "the spec was deleted"),
     HostChange.FORGET: ("remove the old node of host {}", "the host came back empty, or has left the Swarm"),
 }
-"""The action, and its reason."""
+"""The words for each change of a host: the action, and its reason."""
 
 _NOTES = {
     NoteKind.HELD: HELD,
@@ -247,7 +248,8 @@ def explain_field(field: FieldView) -> str:
 
 def _around_the_difference(old: str, new: str) -> tuple[str, str]:
     """Put each text on one line. Long texts are cut to the part around the first difference."""
-    old, new = (text if text.isprintable() else json.dumps(text) for text in (old, new))
+    old = old if old.isprintable() else json.dumps(old)
+    new = new if new.isprintable() else json.dumps(new)
     if max(len(old), len(new)) <= VALUE_MAX:
         return old or EMPTY, new or EMPTY
     same = next(
@@ -357,17 +359,16 @@ def _next(failure: ActionFailure, now_s: float) -> str:
 
 
 def _available(before: Record, after: Record) -> Iterator[EventText]:
+    """Report a change of Available, unless the object is being stopped or deleted."""
     if any(c.reason in (REMOVING, STOPPING, STOPPED, HALTED) for c in after.conditions):
         return
     was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
     if was is not None and now is not None and was.status != now.status:
         away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
-        seen = (
-            now.message
-            if now.message in (UNSEEN, UNREADABLE, UNCOUNTED)
-            else f"{now.message} {'known to be available' if away else 'available'}"
-        )
+        seen = now.message
+        if seen not in (UNSEEN, UNREADABLE, UNCOUNTED):
+            seen += " known to be available" if away else " available"
         yield EventText("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
 
 
@@ -418,11 +419,9 @@ def _of_one(spec: WorkloadSpec) -> str:
     if update_config(spec)["Order"] == "stop-first":
         why = f", since both would {clash_of(spec)}" if clash_of(spec) else ""
         return f"expect downtime: the only replica is stopped before its successor starts{why}"
-    return (
-        ""
-        if has_health_check(spec)
-        else f"{NO_HEALTH_CHECK}the workload is unavailable while its only replica is replaced"
-    )
+    if has_health_check(spec):
+        return ""
+    return f"{NO_HEALTH_CHECK}the workload is unavailable while its only replica is replaced"
 
 
 def _of_many(spec: WorkloadSpec) -> str:
@@ -430,8 +429,9 @@ def _of_many(spec: WorkloadSpec) -> str:
         return "all replicas are replaced at once"
     number = at_once(spec)
     wait_s = spec.updating.min_ready_s or pause_s(spec)
-    many, one = ("replicas are", "ones") if number > 1 else ("replica is", "one")
-    later = f", the next {one} {wait_s:g} s later" if wait_s else ""
+    replicas_are = "replicas are" if number > 1 else "replica is"
+    ones = "ones" if number > 1 else "one"
+    later = f", the next {ones} {wait_s:g} s later" if wait_s else ""
     if clash_of(spec) and update_config(spec)["Order"] == "stop-first":
         later += f"; each is stopped before its successor starts, since both would {clash_of(spec)}"
-    return f"{'' if has_health_check(spec) else NO_HEALTH_CHECK}{number} {many} replaced at a time{later}"
+    return f"{'' if has_health_check(spec) else NO_HEALTH_CHECK}{number} {replicas_are} replaced at a time{later}"

@@ -19,9 +19,11 @@ from skep.planner.crashes import FREQUENT_CRASHES, QUIET_S, crash_count
 from skep.planner.members import LASTING_MAX_S
 
 AT_ONCE = 0.0
+"""The grace period of a problem that needs a user from the start."""
 NEVER = math.inf
+"""The grace period of a problem that time alone never hands to a user."""
 ELECTION_S = 20.0
-"""A Swarm's new leader may call a healthy node down for less than this."""
+"""The time that an election takes to settle. A Swarm's new leader may call a healthy node down for less."""
 RETRYING_S = 60.0
 """Failures and outages need a user after this long. Elections, restarts and brief network faults are over by then."""
 WAITING_S = 600.0
@@ -107,12 +109,12 @@ class ObjectFacts:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """The texts for a reason. The problem needs a user once it has lasted for `patience_s`.
+    """The texts for a reason. The problem needs a user once it has lasted for `grace_s`.
 
     `next` is the next step, or empty if there is none. None takes it from the members.
     """
 
-    patience_s: float
+    grace_s: float
     cause: str
     advice: str = ""
     command: str | Remedy = "skep {kind} describe {name}"
@@ -351,6 +353,7 @@ def _reason(condition: Condition) -> str:
 
 
 def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
+    """The reason of the main problem of a group or workload; empty if it has none."""
     view = facts.view
     if view.stack and "DeployedElsewhere" in stated:
         return ""  # the stack reports it once for all services
@@ -359,7 +362,8 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     if view.converged and facts.blocked and "Held" in stated:
         return "Held"
     if view.converged:
-        return "CrashLooping" if FREQUENT_CRASHES in stated or ("CrashLooping" in stated and not facts.stable) else ""
+        is_crashing = FREQUENT_CRASHES in stated or ("CrashLooping" in stated and not facts.stable)
+        return "CrashLooping" if is_crashing else ""
     reasons = set(stated)
     if view.observed_generation < view.generation or view.observed_age_s < 0:
         reasons.add("Pending")
@@ -373,16 +377,22 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 
 
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
-    """A failed deploy is a problem of the stack only if no failed workload explains it, and it is not stopped."""
+    """The reason of a stack's main problem; empty if it has none.
+
+    A failed deploy is a problem of the stack only if no failed workload explains it, and it is not stopped.
+    """
     own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held", "Preparing"}
-    has_failed = any(one.life == "failed" and one.health != "unknown" for one in view.members)
-    is_on_trial = any(one.life == "deploying" and one.health == "healthy" for one in view.members)  # as between crashes
+    has_failed = any(service.life == "failed" and service.health != "unknown" for service in view.members)
+    is_on_trial = any(
+        service.life == "deploying" and service.health == "healthy" for service in view.members
+    )  # as between crashes
     if not (view.stopped or has_failed or is_on_trial):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
+    """The rule for a reason, or a more specific one that the facts allow."""
     if reason == "Held" and LIVES_ELSEWHERE.find(stated[reason].message):
         return ELSEWHERE
     cause = next((note.cause for note in facts.notes if note.kind == reason), None)
@@ -394,11 +404,17 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return _frequent_rule(facts.crashes)
     if reason == "CrashLooping":
         return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
-    closer = _DEPLOY_AGAIN if "ObjectMissing" in stated else RULES["DeployHeld"] if "DeployHeld" in stated else None
-    return closer if closer and reason == "DeployFailed" else RULES[reason]
+    return _failed_deploy_rule(stated) if reason == "DeployFailed" else RULES[reason]
+
+
+def _failed_deploy_rule(stated: dict[str, Condition]) -> Rule:
+    if "ObjectMissing" in stated:
+        return _DEPLOY_AGAIN
+    return RULES["DeployHeld"] if "DeployHeld" in stated else RULES["DeployFailed"]
 
 
 def _frequent_rule(crashes: CrashHistory) -> Rule:
+    """The rule for a service that crashes often, and runs well in between."""
     rule = RULES[FREQUENT_CRASHES]
     if crashes.last and crashes.last.out_of_memory:
         rule = replace(_CRASH_CAUSES[Cause.OUT_OF_MEMORY], next=rule.next)
@@ -406,7 +422,10 @@ def _frequent_rule(crashes: CrashHistory) -> Rule:
 
 
 def _crash_rule(release: Release | None, loop: Condition, known: Rule | None) -> Rule:
-    """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
+    """The rule for a crash loop. `known` is the rule of its cause, if that is known.
+
+    A release is blamed for a crash loop that began during its rollout, or soon after it was applied.
+    """
     if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):
         if known is None:
             return _CRASHING_RELEASE
@@ -416,6 +435,7 @@ def _crash_rule(release: Release | None, loop: Condition, known: Rule | None) ->
 
 
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
+    """The problems from SIDE_RULES, which the object has beside its `main` one."""
     if facts.view.stopped and not facts.is_stack_stopped:
         stopped = _problem(facts, "Stopped", SIDE_RULES["Stopped"], stated.get("Stopped"))
         yield replace(stopped, attention=Attention.ON_PURPOSE)
@@ -450,8 +470,10 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
     words = _words(facts)
     step = _next_step(facts, reason) if rule.next is None else AutomaticStep(rule.next)
     then = facts.deadline if rule.next is None else NO_STEP
-    step, then = (step, then) if step.text else (then, NO_STEP)
-    needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
+    if not step.text:
+        step = then
+        then = NO_STEP
+    needs_user = rule.grace_s == AT_ONCE or (reason == "Held" and facts.blocked)
     command, remedy = _advised(rule.command, words)
     problem = ProblemView(
         id=view.key,
@@ -472,14 +494,16 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
         command=command,
         remedy=remedy,
         services=(view.name,) if view.kind == Kind.WORKLOAD else _failed_services(view),
-        nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
+        nodes=tuple(sorted({shortfall.node for shortfall in facts.shortfalls if shortfall.node})),
     )
-    if (volume := facts.volume_trouble) and volume.reason == reason:
+    volume = facts.volume_trouble
+    if volume and volume.reason == reason:
         return replace(problem, cause=volume.cause, advice=volume.advice, command=volume.command, error="")
     return problem
 
 
 def _advised(command: str | Remedy, words: dict[str, object]) -> tuple[str, Remedy | None]:
+    """The command to show, and the remedy behind it if the page can offer that as a button."""
     if isinstance(command, str):
         return command.format_map(words), None
     remedy = Remedy(*(field.format_map(words) for field in astuple(command)))
@@ -487,7 +511,9 @@ def _advised(command: str | Remedy, words: dict[str, object]) -> tuple[str, Reme
 
 
 def _failed_services(view: KeyView) -> tuple[str, ...]:
-    return tuple(one.id for one in view.members if view.kind == Kind.STACK and one.life in ("failed", "taken-over"))
+    return tuple(
+        service.id for service in view.members if view.kind == Kind.STACK and service.life in ("failed", "taken-over")
+    )
 
 
 def _words(facts: ObjectFacts) -> dict[str, object]:
@@ -533,7 +559,7 @@ def _next_step(facts: ObjectFacts, reason: str) -> AutomaticStep:
         return AutomaticStep("skep retries", facts.retry_s)
     if reason == "CrashLooping" and not facts.shortfalls:
         return AutomaticStep(f"resolved if the containers stay up for {LASTING_MAX_S:g} s")
-    return soonest([*map(AutomaticStep, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
+    return soonest([*map(AutomaticStep, facts.view.doing[:1]), *(shortfall.step for shortfall in facts.shortfalls)])
 
 
 def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
@@ -542,14 +568,17 @@ def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
     if reason == "Pending":
         return ""
     if condition is None or reason in ("Repairing", "Updating", "Removing", "Running"):
-        current = (one for one in facts.shortfalls if not (one.outdated and reason == "Updating"))
-        return next((one.error for one in current if one.error), "")
+        current = (shortfall for shortfall in facts.shortfalls if not (shortfall.outdated and reason == "Updating"))
+        return next((shortfall.error for shortfall in current if shortfall.error), "")
     last = facts.crashes.last if condition.reason == FREQUENT_CRASHES else None
     return next((note.detail for note in facts.notes if note.kind == reason), last.error if last else condition.message)
 
 
 def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> float:
-    """Progressing stays true from one change to the next, so its time does not say when a change began."""
+    """The wall time at which the problem began; 0 if only the caller can know it.
+
+    Progressing stays true from one change to the next, so its time does not say when a change began.
+    """
     if reason in ("Paused", "RolloutFailed"):
         return facts.paused_s
     if reason in ("Stopping", "Stopped"):

@@ -1,7 +1,8 @@
 """Derives the problems of nodes and clusters, and merges all problems so that each cause is reported once.
 
 A cluster's outage explains its unreachable objects and managers. A node's problem explains the services that lost
-replicas there, and its group's repair.
+replicas there, and its group's repair. `Causes` does the merging: it takes each object's main problem as a
+`Symptom`, and attributes it to an outage or to a node's `Incident`, if one explains it.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -30,12 +31,12 @@ RECOVERY_S = 20.0
 """A node's problem lasts at least this long, because a Swarm reports the node's lost replicas with a delay."""
 
 RESTART_S = 180.0
-"""An installed server has restarted by then, or the Swarm has found its host down."""
+"""The time in which an installed server restarts, or the Swarm finds its host down."""
 
 JITTER_S = 1.0
 """A step whose time moves by less than this keeps its time, so that the problem does not count as changed."""
 
-_PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
+_GRACE_S = {reason: rule.grace_s for reason, rule in RULES.items()} | {
     "ServerMissing": RESTART_S,
     "ServerDiffers": RESTART_S,
     "CommitFailing": WAITING_S,
@@ -50,6 +51,7 @@ _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
     "CheckFailed": WAITING_S,
     "RetentionFailed": WAITING_S,
 }
+"""How long a problem may last before it needs a user, by reason."""
 
 _OUTAGE_SYMPTOMS = frozenset(
     {
@@ -68,6 +70,7 @@ _OUTAGE_SYMPTOMS = frozenset(
 _SERVICE_SYMPTOMS = frozenset({"Repairing", "SourceSilent", "Unplaceable"})
 _GROUP_SYMPTOMS = frozenset({"Repairing", "NotReady", "WaitingForQuorum", "Unreachable", "HostDown"})
 _DELIBERATE = frozenset({"NodeDraining", "NodeDrained", "NodeMaintained", "NodePaused"})
+"""The reasons of a node's problem that are no failures: somebody has drained or paused it."""
 _COVERS_MACHINES = frozenset({"RemediationRestricted", "FailedCreate", "FailedStart", "FailedDelete"})
 """Reasons for which a group cannot repair its failed machines."""
 
@@ -81,6 +84,7 @@ _PAST: Mapping[str, str] = {
     "EngineUnreachable": "engine was unreachable",
     "EngineLost": "engine was lost",
 }
+"""The cause to show once a node's failure is over, by reason."""
 
 
 # --- Nodes
@@ -151,6 +155,7 @@ def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, ad
 
 
 def _machine_problem(facts: NodeFacts) -> ProblemView:
+    """The problem of a node whose machine or host belongs to a group."""
     command = f"skep group describe {facts.node.group}"
     if facts.is_host and facts.is_maintained:
         waiting = replace(facts, step=AutomaticStep("skep waits for it to return"))
@@ -164,11 +169,17 @@ def _machine_problem(facts: NodeFacts) -> ProblemView:
     if facts.node.state is NodeState.JOINING:
         advice = "Check its init script and its network."
         return _on_node(facts, Attention.NEEDS_YOU, "MachineNotReady", "machine is still not ready", advice, command)
-    word = "lost" if facts.node.state is NodeState.LOST else "stopped" if facts.life is Life.STOPPED else "unhealthy"
+    if facts.node.state is NodeState.LOST:
+        word = "lost"
+    elif facts.life is Life.STOPPED:
+        word = "stopped"
+    else:
+        word = "unhealthy"
     return _on_node(facts, Attention.UNDER_WAY, f"Machine{word.title()}", f"machine {word}", "", command)
 
 
 def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
+    """The problem of a node or engine that is down and belongs to no group."""
     node = facts.node
     command = f"skep cluster describe {node.cluster}"
     if node.node_id:
@@ -187,9 +198,12 @@ def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
 
 
 def _drain_problem(facts: NodeFacts) -> ProblemView:
+    """The problem of a node that is paused, drained or being drained."""
     node = facts.node
     drain = facts.drain
-    by = f"by {drain.who}{f': {drain.why}' if drain.why else ''}" if drain else "outside skep"
+    by = "outside skep"
+    if drain:
+        by = f"by {drain.who}: {drain.why}" if drain.why else f"by {drain.who}"
     facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
     command = f"skep maintain {node.cluster}"
     if drain and not drain.done:
@@ -210,10 +224,14 @@ def _with_activation(problem: ProblemView) -> ProblemView:
 
 
 def with_rounds(problem: ProblemView, others: Iterable[ProblemView]) -> ProblemView:
-    """Nobody would activate a node whose round of maintenance is gone, as after a restore of skep's state."""
-    if problem.reason not in ("NodeMaintained", "HostRebooting") or any(
-        one.cluster == problem.cluster and one.reason in ("Maintaining", "MaintenanceStopped") for one in others
-    ):
+    """The node's problem, changed to NodeLeftDrained if no round of maintenance is among the `others`.
+
+    Nobody would activate a node whose round is gone, as after a restore of skep's state.
+    """
+    if problem.reason not in ("NodeMaintained", "HostRebooting"):
+        return problem
+    rounds = (other for other in others if other.reason in ("Maintaining", "MaintenanceStopped"))
+    if any(round.cluster == problem.cluster for round in rounds):
         return problem
     return replace(
         _with_activation(problem),
@@ -319,7 +337,9 @@ class Causes:
             one.node.id: replace(one, problem=aged(one.problem, before.get(one.node.id), wall_s)) for one in current
         }
         self._own: dict[str, ProblemView] = {}
+        """The problems of objects that no node or cluster explains, by ID."""
         self._explained: dict[str, list[Symptom]] = {}
+        """The symptoms that each problem of a node or cluster explains, by its ID."""
         self._repairs: dict[str, ProblemView] = {}
         """The main problems of the groups that have a failed machine."""
 
@@ -329,7 +349,8 @@ class Causes:
         reason = problem.reason if problem else "Repairing"
         outage = self._outages.get(symptom.cluster)
         has_failed_machine = symptom.kind == "group" and any(
-            one.node.group == symptom.name and one.problem.reason not in _DELIBERATE for one in self._incidents.values()
+            incident.node.group == symptom.name and incident.problem.reason not in _DELIBERATE
+            for incident in self._incidents.values()
         )
         if has_failed_machine and problem and reason not in ("Updating", "Removing", "HoldsData"):
             self._repairs[symptom.name] = problem
@@ -341,8 +362,9 @@ class Causes:
         elif problem and not (has_failed_machine and reason in _GROUP_SYMPTOMS):
             self._own[problem.id] = problem
             # A rollout stays a problem of its own, even if a failed node has set it back.
-            for node in {one.origin for one in symptom.shortfalls} & self._current if reason == "Updating" else ():
-                self._explained.setdefault(f"node/{node}", []).append(symptom)
+            if reason == "Updating":
+                for node in {shortfall.origin for shortfall in symptom.shortfalls} & self._current:
+                    self._explained.setdefault(f"node/{node}", []).append(symptom)
 
     def _causes(self, symptom: Symptom, reason: str) -> set[str]:
         """Return the nodes that explain all of a service's missing replicas, or none."""
@@ -364,13 +386,18 @@ class Causes:
         return incident.problem.reason != "NodePaused"
 
     def _is_open(self, incident: Incident) -> bool:
+        """Whether the node is still in trouble, its group is being repaired, or its trouble has only just begun."""
         is_recent = 0 <= self._wall_s - incident.problem.since_s < RECOVERY_S
         node = incident.node
         return node.id in self._current or node.group in self._repairs or (is_recent and bool(node.node_id))
 
     def incidents(self) -> list[Incident]:
         """Return the incidents that are not over."""
-        return [one for one in self._incidents.values() if self._is_open(one) or one.problem.id in self._explained]
+        return [
+            incident
+            for incident in self._incidents.values()
+            if self._is_open(incident) or incident.problem.id in self._explained
+        ]
 
     def problems(self) -> list[ProblemView]:
         """Return one problem for each cause."""
@@ -386,7 +413,7 @@ class Causes:
         return [_including(p, parts[p.id], unknown) if p.id in parts else p for p in found.values()]
 
     def _services(self, problem: str) -> tuple[str, ...]:
-        return tuple(sorted(one.name for one in self._explained.get(problem, ()) if one.kind == "workload"))
+        return tuple(sorted(symptom.name for symptom in self._explained.get(problem, ()) if symptom.kind == "workload"))
 
     def _wider_cause(self, incident: Incident) -> str:
         """Return the ID of the cluster's or group's problem that covers this node, or ""."""
@@ -399,9 +426,15 @@ class Causes:
         return group.id if group and group.id in self._own and group.reason in _COVERS_MACHINES else ""
 
     def _with_effects(self, incident: Incident) -> ProblemView:
+        """The node's problem, with the services that it affects and their next step."""
         problem = replace(incident.problem, services=self._services(incident.problem.id))
         symptoms = self._explained.get(problem.id, [])
-        steps = [one.step for s in symptoms for one in s.shortfalls if incident.node.id in (one.origin, one.node)]
+        steps = [
+            shortfall.step
+            for s in symptoms
+            for shortfall in s.shortfalls
+            if incident.node.id in (shortfall.origin, shortfall.node)
+        ]
         if incident.node.id not in self._current:
             return _recovering(problem, self._repairs.get(incident.node.group), soonest(steps))
         stuck = next((s.problem for s in symptoms if s.problem and s.problem.reason == "Unplaceable"), None)
@@ -465,7 +498,7 @@ def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> Pro
         since_s = before.since_s
         next_at_s = before.next_at_s if abs(next_at_s - before.next_at_s) < JITTER_S else next_at_s
         then_at_s = before.then_at_s if abs(then_at_s - before.then_at_s) < JITTER_S else then_at_s
-    is_overdue = wall_s - since_s >= _PATIENCE_S.get(problem.reason, NEVER)
+    is_overdue = wall_s - since_s >= _GRACE_S.get(problem.reason, NEVER)
     attention = Attention.NEEDS_YOU if is_overdue else problem.attention
     kept = (problem.attention, problem.since_s, problem.next_at_s, problem.then_at_s)
     if (attention, since_s, next_at_s, then_at_s) == kept:
@@ -475,7 +508,7 @@ def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> Pro
 
 def can_become_overdue(problem: ProblemView) -> bool:
     """Whether time alone can hand the problem to the user."""
-    return problem.attention is Attention.UNDER_WAY and _PATIENCE_S.get(problem.reason, NEVER) < NEVER
+    return problem.attention is Attention.UNDER_WAY and _GRACE_S.get(problem.reason, NEVER) < NEVER
 
 
 def is_same_cause(problem: ProblemView, before: ProblemView) -> bool:

@@ -54,9 +54,9 @@ class Scheduler:
         active = f"{self._other}active node"
         rest = f"the {self._other}nodes"
         yield is_open, f"there is no {active}"
-        if constraints := [str(one) for one in list_at(placement, "Constraints")]:
+        if constraints := [str(constraint) for constraint in list_at(placement, "Constraints")]:
             yield (
-                lambda node: all(holds(one, node) for one in constraints),
+                lambda node: all(holds(constraint, node) for constraint in constraints),
                 f"no {active} satisfies {', '.join(constraints)}",
             )
         listed = map(object_at, list_at(placement, "Platforms"))

@@ -17,7 +17,10 @@ def second_names(formed: Mapping[str, str], declared: Mapping[str, str], used: C
 
 
 def second_name_problem(name: str, first: str) -> ProblemView:
-    """Backups, drains and rounds of maintenance wait for each other only within one name."""
+    """The problem of a cluster that is another name of the cluster `first`.
+
+    Backups, drains and rounds of maintenance wait for each other only within one name.
+    """
     return ProblemView(
         id=f"settings/{name}/SameSwarm",
         attention=Attention.NEEDS_YOU,

@@ -13,7 +13,10 @@ LASTING_S = 60.0
 """Work that has failed for this long needs a user."""
 
 ATTEMPTS_MIN = 3
-"""A step that takes minutes, such as a drain, may meet two passing errors."""
+"""The failed attempts after which an expected error counts as lasting.
+
+A step that takes minutes, such as a drain, may meet two passing errors.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +41,9 @@ def task_problem(controller: str, task: str, failures: Iterable[TaskFailure], si
         return None
     first = shown[0]
     subjects = listing(sorted(failure.subject for failure in shown if failure.subject))
-    cause = f"its work on {task} is failing{f' ({subjects})' if subjects else ''}"
+    cause = f"its work on {task} is failing"
+    if subjects:
+        cause += f" ({subjects})"
     bug = "This is a bug in skep. Report it with the traceback in the leader's log. A restart of the server may help."
     return replace(
         _problem(controller, task.replace(" ", "-"), "WorkFailing", cause, first.error, since_s),

@@ -82,6 +82,7 @@ class SwarmOutage:
 
     @property
     def fault(self) -> ManagerFault:
+        """The fault that counts as the cause of the outage."""
         found = {failure.fault for failure in self.failures}
         return next((fault for fault in ManagerFault if fault in found), ManagerFault.UNREACHABLE)
 
@@ -101,7 +102,10 @@ class SwarmOutage:
         return f"{advice} {self._way_out()}" if self.fault in _MAY_BE_LOST else advice
 
     def _way_out(self) -> str:
-        """A Swarm ends with the last manager's disk, so the way out is a new one."""
+        """Advice for the case that all managers are gone.
+
+        A Swarm ends with the last manager's disk, so the way out is a new one.
+        """
         if self.in_settings:
             accept = f"skep cluster accept {self.cluster}"
             plain = f" To go on with plain Engines, run `{accept} {NO_SWARM_ID}`."
