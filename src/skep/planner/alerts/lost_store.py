@@ -8,7 +8,7 @@ from skep.model.overview import Attention, ProblemView
 from skep.planner.alerts.outbox import Findings, compose, watch
 
 LEADERLESS_S = 60.0
-"""Outlasts an election in the Swarm (20 s) followed by the longest lease (15 s)."""
+"""The least time without a leader before an alert. It outlasts an election (20 s) plus the longest lease (15 s)."""
 
 _ADVICE = {
     "swarm": "Start the missing managers, and check Docker on this server's host. Only if most managers are gone for "
@@ -18,7 +18,10 @@ _ADVICE = {
 
 
 def lost_store_problem(view: LeaderView, store_kind: str, since_s: float) -> ProblemView:
-    """Its ID names the server, because each server resolves its own alert."""
+    """The problem of a server that cannot use the store and finds no leader.
+
+    Its ID names the server, because each server resolves its own alert.
+    """
     return ProblemView(
         id=f"server/{view.server}/NoLeader",
         attention=Attention.NEEDS_YOU,
@@ -38,7 +41,7 @@ def lost_store_problem(view: LeaderView, store_kind: str, since_s: float) -> Pro
 def next_outbox(
     outbox: Outbox, receiver: Receiver, problem: ProblemView | None, controller: str, now_s: float, *, is_paused: bool
 ) -> Outbox:
-    """`problem` is None while a server leads.
+    """The outbox after one look at the store. `problem` is None while a server leads.
 
     Only an unbroken outage counts: the elections of a patch round must not add up to an alert.
     """

@@ -25,10 +25,10 @@ from skep.model.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 
 KEPT_MAX = 100
-"""Problems in an outbox, and also events and deploys. A full outbox then fits into one document of any store."""
+"""The most problems in an outbox, and also events and deploys. A full one fits into a document of any store."""
 
 TEXT_MAX = 400
-"""Characters of a cause, an error or an event. The command in an alert leads to the whole text."""
+"""The most characters of a cause, an error or an event. The command in an alert leads to the whole text."""
 
 RETRY_FIRST_S = 2.0
 RETRY_MAX_S = 60.0
@@ -48,7 +48,7 @@ class Findings:
 
 
 def _has_passed(span_s: float, since_s: float, now_s: float) -> bool:
-    """Also true if the clock was set back, which must not silence a receiver."""
+    """Whether `span_s` has passed. Also true if the clock was set back, which must not silence a receiver."""
     return not 0 <= now_s - since_s < span_s
 
 
@@ -57,7 +57,11 @@ def _needing(receiver: Receiver, findings: Findings) -> dict[str, ProblemView]:
     if Topic.NEEDS_YOU not in receiver.on:
         return {}
     own = f"{RECEIVER}/{receiver.name}"
-    return {id: one for id, one in findings.problems.items() if one.attention is Attention.NEEDS_YOU and id != own}
+    return {
+        id: problem
+        for id, problem in findings.problems.items()
+        if problem.attention is Attention.NEEDS_YOU and id != own
+    }
 
 
 def _alert(problem: ProblemView) -> Alert:
@@ -76,8 +80,8 @@ def _alert(problem: ProblemView) -> Alert:
     )
 
 
-def _is_resolved(one: Watched) -> bool:
-    return one.alert.state is AlertState.RESOLVED
+def _is_resolved(watched: Watched) -> bool:
+    return watched.alert.state is AlertState.RESOLVED
 
 
 # --- News
@@ -87,40 +91,47 @@ def watch(outbox: Outbox, receiver: Receiver, findings: Findings) -> Outbox:
     """Follow the watched problems, and add new ones. In a full outbox, these displace the oldest resolved ones."""
     needing = _needing(receiver, findings)
     before = outbox.watched if Topic.NEEDS_YOU in receiver.on else ()
-    watched = [after for one in before if (after := _followed(one, receiver.wait_s, findings))]
-    known = {one.alert.id for one in watched}
-    resolved = [one for one in watched if _is_resolved(one)]
+    watched = [after for entry in before if (after := _followed(entry, receiver.wait_s, findings))]
+    known = {entry.alert.id for entry in watched}
+    resolved = [entry for entry in watched if _is_resolved(entry)]
     room = KEPT_MAX - len(watched)
     new = [problem for id, problem in needing.items() if id not in known][: room + len(resolved)]
     displaced = resolved[: max(0, len(new) - room)]
-    watched = [one for one in watched if one not in displaced] + [Watched(_alert(p), findings.now_s) for p in new]
+    watched = [entry for entry in watched if entry not in displaced] + [Watched(_alert(p), findings.now_s) for p in new]
     return replace(outbox, watched=tuple(watched), dropped=outbox.dropped + len(displaced))
 
 
-def _followed(one: Watched, wait_s: float, findings: Findings) -> Watched | None:
-    """None forgets a problem that did not last. A gap shorter than the wait is no end, so flapping is one problem."""
-    alert = one.alert
-    problem = findings.problems.get(one.alert.id)
+def _followed(watched: Watched, wait_s: float, findings: Findings) -> Watched | None:
+    """A watched problem after these findings; None forgets one that did not last.
+
+    A gap shorter than the wait is no end, so flapping is one problem.
+    """
+    alert = watched.alert
+    problem = findings.problems.get(alert.id)
     now_s = findings.now_s
     if problem and problem.attention is Attention.NEEDS_YOU:
         alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
-        return replace(one, alert=alert, has_lasted=one.has_lasted or _has_passed(wait_s, one.seen_s, now_s))
-    if _is_resolved(one):
-        return one
+        return replace(
+            watched, alert=alert, has_lasted=watched.has_lasted or _has_passed(wait_s, watched.seen_s, now_s)
+        )
+    if _is_resolved(watched):
+        return watched
     is_chosen = problem is not None and problem.attention is Attention.ON_PURPOSE
-    is_brief = problem is not None and not one.has_lasted
+    is_brief = problem is not None and not watched.has_lasted
     if not (is_chosen or is_brief or alert.id in findings.ruled_out):
-        return replace(one, alert=replace(alert, ended_s=0.0))  # it is being repaired, or out of sight
+        return replace(watched, alert=replace(alert, ended_s=0.0))  # it is being repaired, or cannot be observed
     alert = replace(alert, ended_s=alert.ended_s or now_s)
     if not _has_passed(wait_s, alert.ended_s, now_s):
-        return replace(one, alert=alert)
+        return replace(watched, alert=alert)
+    if not watched.has_lasted:
+        return None
     outcome = shortened(problem.cause, TEXT_MAX) if problem else ""
-    return replace(one, alert=replace(alert, state=AlertState.RESOLVED, outcome=outcome)) if one.has_lasted else None
+    return replace(watched, alert=replace(alert, state=AlertState.RESOLVED, outcome=outcome))
 
 
 def collect(outbox: Outbox, events: Sequence[Notice], deploying: Sequence[str]) -> Outbox:
     """Add events, and replace the unfinished deploys. Of too many, the oldest are dropped."""
-    queued = (*outbox.events, *(replace(one, message=shortened(one.message, TEXT_MAX)) for one in events))
+    queued = (*outbox.events, *(replace(event, message=shortened(event.message, TEXT_MAX)) for event in events))
     dropped = outbox.dropped + len(queued[:-KEPT_MAX]) + len(deploying[:-KEPT_MAX])
     return replace(outbox, events=queued[-KEPT_MAX:], deploying=tuple(deploying[-KEPT_MAX:]), dropped=dropped)
 
@@ -136,7 +147,7 @@ def compose(
         return outbox
     now_s = findings.now_s
     needing = _needing(receiver, findings)
-    more = len(needing.keys() - {one.alert.id for one in outbox.watched})
+    more = len(needing.keys() - {entry.alert.id for entry in outbox.watched})
     message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped, rehearsal=is_paused)
     if _are_problems_due(outbox, receiver, needing, more, now_s):
         return _with_problems(outbox, receiver, needing, replace(message, more=more))
@@ -146,16 +157,20 @@ def compose(
 
 
 def blank_message(controller: str, receiver: Receiver, now_s: float) -> Message:
-    """A message without content is a test. Its ID uses no counter, which a restored store would repeat."""
+    """A message without content, which is a test.
+
+    Its ID uses no counter, which a restored store would repeat.
+    """
     return Message(
         hashlib.sha256(f"{controller} {receiver.name} {now_s!r}".encode()).hexdigest()[:16], controller, now_s
     )
 
 
 def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[str], more: int, now_s: float) -> bool:
-    lasting = [one for one in outbox.watched if one.has_lasted and one.alert.id in needing]
-    has_news = any(one.told != one.alert.reason for one in lasting) or any(map(_is_resolved, outbox.watched))
-    if not any(one.told for one in outbox.watched):
+    """Whether a message about problems is due: the first news, an update, or a reminder."""
+    lasting = [entry for entry in outbox.watched if entry.has_lasted and entry.alert.id in needing]
+    has_news = any(entry.told != entry.alert.reason for entry in lasting) or any(map(_is_resolved, outbox.watched))
+    if not any(entry.told for entry in outbox.watched):
         return has_news
     if has_news or more > outbox.more:
         return _has_passed(receiver.update_s, outbox.problems_s, now_s)
@@ -163,21 +178,26 @@ def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[st
 
 
 def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message) -> Outbox:
-    """A problem that came and went untold is included even for a receiver that wants no resolutions."""
+    """The outbox with a message about its problems. Resolved ones are no longer watched.
+
+    A problem that came and went untold is included even for a receiver that wants no resolutions.
+    """
     alerts = []
     watched = []
-    for one in outbox.watched:
-        if problem := needing.get(one.alert.id):
-            state = AlertState.OPEN if one.told == problem.reason else AlertState.NEW
+    for entry in outbox.watched:
+        if problem := needing.get(entry.alert.id):
+            state = AlertState.OPEN if entry.told == problem.reason else AlertState.NEW
             alerts.append(replace(_alert(problem), state=state))
-            watched.append(Watched(_alert(problem), one.seen_s, has_lasted=True, told=problem.reason))
-        elif not _is_resolved(one):
-            watched.append(one)
-        elif Topic.RESOLVED in receiver.on or not one.told:
-            alerts.append(one.alert)
-    is_unwanted = len(watched) < len(outbox.watched) and all(one.state is AlertState.OPEN for one in alerts)
+            watched.append(Watched(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
+        elif not _is_resolved(entry):
+            watched.append(entry)
+        elif Topic.RESOLVED in receiver.on or not entry.told:
+            alerts.append(entry.alert)
+    is_unwanted = len(watched) < len(outbox.watched) and all(entry.state is AlertState.OPEN for entry in alerts)
     if is_unwanted or not alerts:
-        return replace(outbox, watched=tuple(one for one in outbox.watched if not _is_resolved(one)), more=message.more)
+        return replace(
+            outbox, watched=tuple(entry for entry in outbox.watched if not _is_resolved(entry)), more=message.more
+        )
     message = replace(message, problems=tuple(alerts))
     return replace(
         outbox, message=message, watched=tuple(watched), problems_s=message.at_s, more=message.more, dropped=0

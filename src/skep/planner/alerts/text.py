@@ -9,7 +9,10 @@ from skep.model.durations import duration_text
 from skep.planner.explain.object_problems import listing
 
 BODY_BYTES_MAX = 1500
-"""With the title and the last lines, this fits Discord's 2,000 characters, the lowest limit of the common chats."""
+"""The most bytes of a message's paragraphs.
+
+With the title and the last lines, this fits Discord's 2,000 characters, the lowest limit of the common chats.
+"""
 
 IN_FULL_MAX = 3
 """More problems than these are shown with their cause alone."""
@@ -41,7 +44,7 @@ def inert(text: str) -> str:
 
     Escaping would not do: Apprise reaches hundreds of services, and many parse even text that is declared plain.
     """
-    text = " ".join("".join(one if one.isprintable() else " " for one in text).split()).translate(_LOOKALIKES)
+    text = " ".join("".join(char if char.isprintable() else " " for char in text).split()).translate(_LOOKALIKES)
     for pattern, lookalike in _ACTIVE:
         text = pattern.sub(lookalike, text)
     return text
@@ -75,17 +78,18 @@ def _news(message: Message) -> str:
         return "Test from skep"
     events = _worst_first(message.events)
     worst = [event for event in events if event.reason == events[0].reason]
-    return inert(_headline(worst) + ", then deployed" * all(_is_mended(event, events) for event in worst))
+    sequel = ", then deployed" if all(_is_mended(event, events) for event in worst) else ""
+    return inert(_headline(worst) + sequel)
 
 
 def _is_mended(event: Notice, events: Sequence[Notice]) -> bool:
     """Whether a failed deploy's object has had a successful one since. A deploy mends no run."""
-    newest = max((one for one in events if one.key == event.key), key=lambda one: one.at_s)
+    newest = max((other for other in events if other.key == event.key), key=lambda other: other.at_s)
     return has_failed(event) and event.reason not in ("RunFailed", "RunMissed") and newest.reason == "Deployed"
 
 
 def text_of(message: Message) -> str:
-    """Paragraphs, the most urgent first. Those that do not fit are counted."""
+    """The body of a message: paragraphs, the most urgent first. Those that do not fit are counted."""
     shown: list[str] = []
     paragraphs = ["\n".join(map(inert, lines)) for lines in _paragraphs(message)]
     for paragraph in paragraphs:
@@ -102,7 +106,10 @@ def text_of(message: Message) -> str:
 
 
 def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
-    """One for each problem or event. If the title names a single one, its paragraph does not repeat the name."""
+    """The lines of a paragraph for each problem or event.
+
+    If the title names a single one, its paragraph does not repeat the name.
+    """
     new, still, resolved = (in_state(message, state) for state in AlertState)
     leading = _leading(message)
     is_named = len(leading) == 1 and (leading == resolved or not message.more)
@@ -161,13 +168,14 @@ def _subjects(alerts: Sequence[Alert], more: int = 0) -> str:
 
 
 def _headline(events: Sequence[Notice]) -> str:
-    """Of events with one reason."""
+    """Sum up events that have the same reason: `Deploy failed: stack shop`."""
     keys = list(dict.fromkeys(event.key for event in events))
     names = keys[0].replace("/", " ") if len(keys) == 1 else listing([key.partition("/")[2] for key in keys])
     return f"{EVENT_WORDS[events[0].reason]}: {names}"
 
 
 def _sentence(text: str) -> str:
+    """Capitalise a text, unless it begins with a URL."""
     return text if re.match(r"\w+://", text) else text[:1].upper() + text[1:]
 
 

@@ -1,1 +1,9 @@
-"""Decides which images leave a node, and when its disk is a problem."""
+"""Decides which images leave a node, and when its disk is a problem. `controller/disks/` measures and removes.
+
+A *reading* is one measurement of a node's disks, and a *level* says in percent how full one is. To *clean* a
+node is to remove its unused images.
+
+`levels.py` follows the readings, and decides when a cleaning starts and ends. `images.py` decides for each
+image. An image goes only if no container, service or revision needs it, and a registry has confirmed that it
+has the same build. So whatever is removed can be pulled again.
+"""

@@ -1,4 +1,8 @@
-"""Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again."""
+"""Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again.
+
+A `Need` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the registry and
+calls again with the answer.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,7 +22,7 @@ _SHORT_ID = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """The decision needs the registry's answer about this reference."""
+    """A request to the caller: ask the registry about this reference, and decide again."""
 
     reference: str
 
@@ -29,23 +33,28 @@ class Lookup:
 def images_in(service: JsonObject) -> Iterator[str]:
     """The image of a service's spec, and the images that it mounts."""
     container = object_at(service, "TaskTemplate", "ContainerSpec")
-    mounted = (value_at(one, "Source") for one in list_at(container, "Mounts") if value_at(one, "Type") == "image")
+    mounted = (
+        value_at(mount, "Source") for mount in list_at(container, "Mounts") if value_at(mount, "Type") == "image"
+    )
     return (str(image) for image in (container.get("Image"), *mounted) if image)
 
 
 def service_needs(services: Iterable[Service]) -> Iterator[Need]:
-    """Any service can get a task on any node, and Docker can roll it back."""
-    for one in services:
-        yield from (Need(image, Keep.SERVICE, f"service {one.name}") for image in images_in(one.spec))
-        for image in images_in(one.previous_spec or {}):
-            yield Need(image, Keep.SERVICE, f"the previous version of service {one.name}")
+    """The images that services need, in their current and previous specs.
+
+    Any service can get a task on any node, and Docker can roll it back.
+    """
+    for service in services:
+        yield from (Need(image, Keep.SERVICE, f"service {service.name}") for image in images_in(service.spec))
+        for image in images_in(service.previous_spec or {}):
+            yield Need(image, Keep.SERVICE, f"the previous version of service {service.name}")
 
 
 def container_needs(containers: Iterable[Container]) -> Iterator[Need]:
-    """Containers hold their images in every state. Running ones come first."""
-    for one in sorted(containers, key=lambda one: one.state != "running"):
-        state = "" if one.state == "running" else f" ({one.state})"
-        yield Need(one.image_id or one.image, Keep.IN_USE, f"container {one.name}{state}")
+    """The images that containers need, which they hold in every state. Running ones come first."""
+    for container in sorted(containers, key=lambda container: container.state != "running"):
+        state = "" if container.state == "running" else f" ({container.state})"
+        yield Need(container.image_id or container.image, Keep.IN_USE, f"container {container.name}{state}")
 
 
 def by_reason(needs: Iterable[Need]) -> list[Need]:
@@ -81,6 +90,7 @@ def decide(image: HeldImage, needs: Sequence[Need], answers: Answers) -> Need | 
 
 
 def _is_named(image: HeldImage, reference: str) -> bool:
+    """Whether a reference names the image by its ID, a digest or a tag."""
     name, _, digest = reference.partition("@")
     if (short := _SHORT_ID.fullmatch(name)) and image.id.removeprefix("sha256:").startswith(short[1]):
         return True
@@ -95,13 +105,16 @@ def _is_tag(reference: str) -> bool:
 
 
 def _digests(image: HeldImage) -> set[str]:
-    return {image.id, *(one.partition("@")[2] for one in image.digests)}
+    return {image.id, *(digest.partition("@")[2] for digest in image.digests)}
 
 
 def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need | Lookup | None:
-    """A digest proves nothing by itself: the image may be built here, or deleted from the registry since its pull."""
+    """Keep the image, unless the repository `name` still has one of its digests.
+
+    A digest proves nothing by itself: the image may be built here, or deleted from the registry since its pull.
+    """
     failure = None
-    for reference in dict.fromkeys(unaliased(one) for one in image.digests if repository(one) == name):
+    for reference in dict.fromkeys(unaliased(digest) for digest in image.digests if repository(digest) == name):
         answer = answers.get(reference)
         if answer is None:
             return Lookup(reference)
@@ -113,7 +126,10 @@ def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need |
 
 
 def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> Need | Lookup | None:
-    """A tag goes with its image, and may be all that says which build it was, as in `app:before-upgrade`."""
+    """Keep the image, unless the registry has the same build under this tag.
+
+    A tag goes with its image, and may be all that says which build it was, as in `app:before-upgrade`.
+    """
     answer = answers.get(tag)
     if answer is None:
         return Lookup(tag)
@@ -124,7 +140,10 @@ def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> Ne
 
 
 def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Need | Lookup | None:
-    """Nodes pull by digest, so only the registry knows which of their images the tag of a revision names."""
+    """Keep the image if the registry resolves the needed tag to it.
+
+    Nodes pull by digest, so only the registry knows which of their images the tag of a revision names.
+    """
     answer = answers.get(reference := normal(need.image))
     if answer is None:
         return Lookup(reference)
@@ -137,21 +156,22 @@ def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Ne
 
 
 def oldest_first(images: Iterable[HeldImage]) -> list[HeldImage]:
-    """By the time of their build. An engine does not record when an image was last used."""
+    """Sort images by the time of their build. An engine does not record when an image was last used."""
     return sorted(images, key=lambda image: (image.created_s, image.id))
 
 
 def image_view(image: HeldImage, kept: Need | None) -> ImageView:
-    """Names the image by a tag, or else by the start of its digest or ID."""
-    digests = (f"{repository(one)}@{build_of(one)}" for one in image.digests)
+    """The image as users see it, named by a tag, or else by the start of its digest or ID."""
+    digests = (f"{repository(digest)}@{build_of(digest)}" for digest in image.digests)
     name = next(iter([*sorted(map(unaliased, image.tags)), *digests]), build_of(image.id))
-    reason, detail = (kept.reason, kept.detail) if kept else (None, "")
+    reason = kept.reason if kept else None
+    detail = kept.detail if kept else ""
     return ImageView(image.id, name, image.created_s, image.size_bytes, image.own_bytes, reason, detail)
 
 
 def node_view(name: str, id: str, images: Sequence[ImageView], error: str) -> NodeCleaningView:
     """Sum up the images of a node."""
-    removed = tuple(one for one in images if one.reason is None)
-    least = sum(one.own_bytes or 0 for one in removed)
-    most = sum(one.size_bytes for one in removed)
-    return NodeCleaningView(name, id, removed, tuple(one for one in images if one.reason), least, most, error)
+    removed = tuple(image for image in images if image.reason is None)
+    least = sum(image.own_bytes or 0 for image in removed)
+    most = sum(image.size_bytes for image in removed)
+    return NodeCleaningView(name, id, removed, tuple(image for image in images if image.reason), least, most, error)

@@ -18,7 +18,7 @@ CLEANING_VALID_S = 3600.0
 """For so long, a cleaning that has left a disk too full is repeated only if the disk fills further."""
 
 FAILURES_REPORTED = 2
-"""A single failure may be a node that reboots."""
+"""The failed measurements in a row that make a problem. A single failure may be a node that reboots."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ def percent_of(reading: Reading | None) -> int | None:
 
 
 def with_reading(state: DiskState, reading: Reading) -> DiskState:
-    """A node that takes no jobs has not failed."""
+    """The state after a measurement. A node that takes no jobs has not failed."""
     has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
     percent = reading.fullest.level if isinstance(reading, NodeDisks) else percent_of(reading)
     limit = CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
@@ -79,6 +79,7 @@ def needs_cleaning(state: DiskState, now_s: float) -> bool:
 
 
 def _recent(state: DiskState, now_s: float) -> Cleaned | None:
+    """The last cleaning, if it is recent and has left the disk too full."""
     last = state.cleaned
     return last if last and last.percent > CLEAN_PERCENT and now_s - last.at_s < CLEANING_VALID_S else None
 
@@ -110,8 +111,8 @@ def cleaned_text(view: NodeCleaningView) -> str:
     before = view.disk_before
     after = view.disk_after
     level = f"; disk {before.percent}% -> {after.percent}%" if before and after else ""
-    names = listing([one.name for one in view.removed])
-    return f"node {view.node}: removed {count} unused image{'s' * (count != 1)} ({names}){level}"
+    names = listing([image.name for image in view.removed])
+    return f"node {view.node}: removed {count} unused image{'' if count == 1 else 's'} ({names}){level}"
 
 
 # --- Problems
@@ -149,7 +150,7 @@ def _named(blank: ProblemView, reason: str) -> ProblemView:
 
 
 def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
-    """After a cleaning, the advice says what is left to do."""
+    """The problem of a disk that is nearly full. After a cleaning, the advice says what is left to do."""
     cluster = blank.cluster
     last = _recent(state, now_s)
     reading = state.reading
@@ -165,7 +166,7 @@ def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
     if last.view.error:
         advice = "Fix the error and clean again, or free space on the node."
         return replace(problem, cause=f"{problem.cause}, and cleaning has failed", error=last.view.error, advice=advice)
-    unknown = [one.detail for one in last.view.kept if one.reason is Keep.UNKNOWN]
+    unknown = [image.detail for image in last.view.kept if image.reason is Keep.UNKNOWN]
     advice = (
         "Enlarge the disk, or free space on the node: `docker system df` there shows volumes, containers and the build "
         "cache. A dry run shows why each image stays."

@@ -1,4 +1,4 @@
-"""The job that looks into the anonymous volumes of containers, the reading of its log, and the checkup's findings."""
+"""Finds files in the anonymous volumes of containers: the job that looks, the parser of its log, and the finding."""
 
 import json
 import re
@@ -13,7 +13,10 @@ from skep.planner.doctor.requests import FIND_DATA, Target, host_job
 from skep.planner.volumes.real_mounts import MountReport
 
 ENTRYPOINT_S = 10
-"""An entrypoint may `chown` the image's files. A later change of an inode counts, since `tar` writes old times."""
+"""The time after a container's start in which its entrypoint may `chown` the image's files.
+
+A later change of an inode counts as a write, since `tar` writes old times.
+"""
 
 MOUNTS_SCRIPT = rf"""
 {FIND_DATA}
@@ -38,19 +41,22 @@ is_written() {{
 done 2>/dev/null
 echo end
 """
-"""The arguments are IDs of containers. Docker writes `hostname` just before a container starts, and the files that it
-has copied from the image keep their times. `config.v2.json` also has the variables, which must not reach the log."""
+"""Prints each anonymous volume of the containers, and whether it has been written to.
+
+The arguments are IDs of containers. Docker writes `hostname` just before a container starts, and the files that it
+has copied from the image keep their times. `config.v2.json` also has the variables, which must not reach the log.
+"""
 
 _MOUNT = re.compile(r'mount (\w+) (\w+) (written|unused) ("(?:[^"\\]|\\["\\/bfnrt]|\\u[0-9a-f]{4})*")')
 
 
 def mounts_job(containers: Collection[str], target: Target) -> JsonObject:
-    """Each node reports on those of the containers that it has."""
+    """The job that runs MOUNTS_SCRIPT. Each node reports on those of the containers that it has."""
     return host_job(target, MOUNTS_SCRIPT, sorted(containers))
 
 
 def anonymous_mounts(log: Sequence[LogLine]) -> dict[str, list[AnonymousMount]] | None:
-    """By the ID of each container that was read. None until the log is complete."""
+    """Parse the job's log into the mounts of each container that was read, by ID. None until it is complete."""
     lines = [line.text for line in log if not (line.stderr or line.unfinished)]
     if "end" not in lines:
         return None
@@ -66,7 +72,10 @@ def anonymous_mounts(log: Sequence[LogLine]) -> dict[str, list[AnonymousMount]] 
 
 
 def mount_finding(node: Node, report: MountReport) -> Finding:
-    """The files of a service with a named volume fail the check. Those of other services are only named."""
+    """The finding about the files in a node's anonymous volumes.
+
+    The files of a service with a named volume fail the check. Those of other services are only named.
+    """
     report = report.on([node.id])
     found = {files.cause: files for files in report.files}
     remedies = [files.remedy for files in found.values() if files.container.has_data]

@@ -16,12 +16,13 @@ from skep.planner.doctor.subnets import Usage, is_ingress, subnets_of
 from skep.planner.explain.object_problems import listing
 
 Reports = Mapping[str, HostNetwork | NoReport]
-"""By node ID."""
+"""The network of each host, or the reason why it is unknown, by node ID."""
 
 
 def network_findings(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator[Finding]:
     """The findings `overlap`, `forwarding` and `exposure`."""
-    yield from [*_overlaps(nodes, reports, usage)] or [Finding(Check.OVERLAP, CheckResult.OK, _NO_OVERLAP)]
+    overlaps = list(_overlaps(nodes, reports, usage))
+    yield from overlaps or [Finding(Check.OVERLAP, CheckResult.OK, _NO_OVERLAP)]
     seen = (address for report in reports.values() if isinstance(report, HostNetwork) for address in report.addresses)
     advice = firewall_advice(public(seen), [address_of(node) for node in nodes])
     for node in nodes:
@@ -75,7 +76,10 @@ def overlap_text(subnets: Iterable[IPv4Network], taken: Mapping[str, Collection[
 
 
 def _overlaps(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator[Finding]:
-    """A network fails once it hides a whole address or route from a container. A wider route may lead to nothing."""
+    """A finding for each overlay network that overlaps an address or route of a node.
+
+    A network fails once it hides a whole address or route from a container. A wider route may lead to nothing.
+    """
     taken = {node.name: report.ranges for node in nodes if isinstance(report := reports[node.id], HostNetwork)}
     taken = {node.name: ranges([address_of(node)]) for node in nodes} | taken
     unknown = [
@@ -117,8 +121,12 @@ def firewall_advice(exposed: Collection[str], members: Collection[str]) -> str:
 
 
 def _rules(version: int, exposed: Collection[str], members: Collection[str]) -> Iterator[str]:
-    """No rule accepts a packet, or it would pass Docker's own rule against plain packets on an encrypted network."""
-    targets, peers = (sorted({a for a in given if ip_address(a).version == version}) for given in (exposed, members))
+    """The firewall commands for one IP version.
+
+    No rule accepts a packet, or it would pass Docker's own rule against plain packets on an encrypted network.
+    """
+    targets = sorted({address for address in exposed if ip_address(address).version == version})
+    peers = sorted({address for address in members if ip_address(address).version == version})
     if not targets:
         return
     tool = "iptables" if version == 4 else "ip6tables"

@@ -1,4 +1,4 @@
-"""Judges the report of a node's job."""
+"""Judges the report of a node's job: its certificates, disks, clock, logs, IPVS and stale copies of volumes."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,7 +20,10 @@ ROOT_WARNING_S = 90 * DAY_S
 ROOT_FAILED_S = 14 * DAY_S
 
 RENEWED_SHARE = 0.9
-"""Swarm renews a node's certificate between 50 and 80 % of its lifetime."""
+"""The share of its lifetime after which a certificate should have been renewed.
+
+Swarm renews a node's certificate between 50 and 80 % of its lifetime.
+"""
 
 _ADVICE = {
     Obstacle.ABSENT: "",
@@ -41,7 +44,10 @@ class Home:
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """What the managers know. `balanced` has the services that need IPVS on each node, by its ID."""
+    """The facts about the whole Swarm that the checks of a node need.
+
+    homes: the node of each volume, by its name. balanced: the services that need IPVS on each node, by its ID.
+    """
 
     cluster: str
     now_s: float
@@ -120,6 +126,7 @@ def _inodes(node: Node, report: NodeReport, context: Context) -> _Verdict | None
 
 
 def _use(percent: int, free: str, images_percent: int, context: Context) -> _Verdict:
+    """Judge the use of a disk's space or inodes. `images_percent` is that of the disk with the images."""
     if percent < FULL_PERCENT:
         return _ok(f"less than {FULL_PERCENT} % used")
     advice = f"remove unused images with `skep cluster clean {context.cluster}`, or enlarge the disk"
@@ -148,7 +155,7 @@ def _logs(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
 
 
 def _ipvs(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
-    """Docker loads the module when the first service needs it."""
+    """Check that the kernel has IPVS. Docker loads the module when the first service needs it."""
     if report.ipvs is None:
         return None
     users = list(context.balanced.get(node.id, ()))
@@ -164,6 +171,7 @@ def _ipvs(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
 
 
 def _volumes(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
+    """Check for copies of volumes that live on another node."""
     if report.volumes is None:
         return None
     stale = {name: home for name, home in context.homes.items() if name in report.volumes and home.node_id != node.id}
@@ -187,4 +195,4 @@ _JUDGES: Mapping[Check, Callable[[Node, NodeReport, Context], _Verdict | None]] 
     Check.IPVS: _ipvs,
     Check.VOLUMES: _volumes,
 }
-"""A judge returns None if the report lacks its facts."""
+"""The function for each check. It returns None if the report lacks its facts."""

@@ -26,7 +26,7 @@ DOCKER_RULES = (
 """The chain and target of the rules that lead into, through and out of a host, each in the forms of all Engines."""
 
 CLOCK_EXACT_S = 2.0
-"""Ticks are a second apart, so more readings would not measure a clock much better."""
+"""Bounds this close end the measurement of a clock. Ticks are a second apart, so more would not help much."""
 
 
 def absence(node: Node) -> NoReport | None:
@@ -50,13 +50,24 @@ def failure(part: JobPart) -> NoReport | None:
     return NoReport(Obstacle.OTHER, f"the probe failed: {part.end.message}")
 
 
-def _said(log: Sequence[LogLine], word: str) -> Iterator[list[str]]:
+def _words_after(log: Sequence[LogLine], word: str) -> Iterator[list[str]]:
     """The other words of the whole lines that begin with this one."""
     lines = (line.text.split() for line in log if not (line.stderr or line.unfinished))
     return (words[1:] for words in lines if words[:1] == [word])
 
 
+def _has_line(log: Sequence[LogLine], word: str) -> bool:
+    """Whether a whole line consists of this word."""
+    return [] in _words_after(log, word)
+
+
+def _texts(log: Sequence[LogLine], word: str) -> list[str]:
+    """The rest of each whole line that begins with this word."""
+    return [" ".join(words) for words in _words_after(log, word)]
+
+
 def _numbers(words: Sequence[str], count: int) -> list[int] | None:
+    """Parse exactly `count` integers; None for anything else."""
     try:
         return [int(word) for word in words] if len(words) == count else None
     except ValueError:
@@ -67,7 +78,7 @@ def _numbers(words: Sequence[str], count: int) -> list[int] | None:
 
 
 def _file_systems(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
-    rows = filter(None, (_numbers(words, 6) for words in _said(log, "disk")))
+    rows = filter(None, (_numbers(words, 6) for words in _words_after(log, "disk")))
     return tuple(
         DiskUse(blocks * block, (blocks - unused) * block, free * block, inodes, inodes_free)
         for block, blocks, unused, free, inodes, inodes_free in rows
@@ -76,27 +87,35 @@ def _file_systems(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
 
 def disks(log: Sequence[LogLine]) -> NodeDisks | None:
     """The result of `disk_job`. None until it is complete."""
-    if [] not in _said(log, "measured") or not (found := _file_systems(log)):
+    if not _has_line(log, "measured"):
+        return None
+    found = _file_systems(log)
+    if not found:
         return None
     others = (disk for disk in found if not _is_same(disk, found[0]))
     return NodeDisks(found[0], max(others, key=lambda disk: disk.level, default=None))
 
 
 def _is_same(disk: DiskUse, other: DiskUse) -> bool:
-    """An overlay hides the ID of the file system below it. Its use may change between two calls."""
+    """Whether two readings are of the same file system.
+
+    An overlay hides the ID of the file system below it. Its use may change between two calls.
+    """
     return disk.size_bytes == other.size_bytes and abs(disk.level - other.level) <= 1
 
 
 def host_network(log: Sequence[LogLine]) -> HostNetwork | None:
     """The result of `network_job`. None until it is complete."""
-    if [] not in _said(log, "end"):
+    if not _has_line(log, "end"):
         return None
-    addresses, routes, interfaces, rules = (
-        [*map(" ".join, _said(log, word))] for word in ("address", "route", "not-forwarding", "rule")
-    )
-    can_tell = ["iptables-save"] in _said(log, "read") and [] not in _said(log, "own-rules")
-    has_rules = all(forms.intersection(rules) for forms in DOCKER_RULES) or (False if can_tell else None)
-    own = own_addresses(addresses)
+    rules = _texts(log, "rule")
+    has_rules: bool | None = all(forms.intersection(rules) for forms in DOCKER_RULES)
+    can_tell = ["iptables-save"] in _words_after(log, "read") and not _has_line(log, "own-rules")
+    if not has_rules and not can_tell:
+        has_rules = None
+    own = own_addresses(_texts(log, "address"))
+    routes = _texts(log, "route")
+    interfaces = _texts(log, "not-forwarding")
     return HostNetwork(own, (*ranges(own), *routed(routes)), tuple(interfaces), has_rules)
 
 
@@ -104,12 +123,14 @@ def node_report(log: Sequence[LogLine]) -> NodeReport | None:
     """The report without its clock. None until it is complete."""
     if not _ticks_s(log):
         return None
-    logs = tuple((" ".join(words[1:]), 1024 * kib[0]) for words in _said(log, "log") if (kib := _numbers(words[:1], 1)))
+    logs = tuple(
+        (" ".join(words[1:]), 1024 * kib[0]) for words in _words_after(log, "log") if (kib := _numbers(words[:1], 1))
+    )
     return NodeReport(
         disks=_file_systems(log),
         logs=logs or None,
-        ipvs=next((one for one in Ipvs if [one.value] in _said(log, "ipvs")), None),
-        volumes=next(map(frozenset, _said(log, "volumes")), None),
+        ipvs=next((state for state in Ipvs if [state.value] in _words_after(log, "ipvs")), None),
+        volumes=next(map(frozenset, _words_after(log, "volumes")), None),
         certificate=_validity(log, "node"),
         root_certificate=_validity(log, "root-ca"),
     )
@@ -117,13 +138,14 @@ def node_report(log: Sequence[LogLine]) -> NodeReport | None:
 
 def _validity(log: Sequence[LogLine], name: str) -> Validity | None:
     try:
-        certificate = x509.load_der_x509_certificate(b64decode("".join(next(_said(log, name), ()))))
+        certificate = x509.load_der_x509_certificate(b64decode("".join(next(_words_after(log, name), ()))))
     except (ValueError, x509.InvalidVersion):
         return None
     return Validity(certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp())
 
 
 def _ticks_s(log: Sequence[LogLine]) -> list[float]:
+    """The node's own times of the `tick` lines, which end the report."""
     return [line.time_ns / SECOND_NS for line in log if line.text == "tick"]
 
 
@@ -163,7 +185,7 @@ class ClockBounds:
 def reaches(log: Sequence[LogLine]) -> dict[str, Reach]:
     """The best that a probe has achieved with each peer."""
     found: dict[str, Reach] = {}
-    for words in _said(log, "peer"):
+    for words in _words_after(log, "peer"):
         if numbers := _numbers(words[1:], 2):
             size, mtu = numbers
             before = found.get(words[0], Reach(size, mtu, 0))

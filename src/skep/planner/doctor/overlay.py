@@ -1,4 +1,8 @@
-"""Chooses the networks and the pairs of nodes to probe, and finds the node that is to blame for a fault."""
+"""Chooses the networks and the pairs of nodes to probe, and finds the node that is to blame for a fault.
+
+The nodes form a ring, and a probe on each one pings some of the others by name. A pair passes three stages: the name
+resolves, small packets pass, and full-size packets pass.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -12,7 +16,7 @@ from skep.planner.doctor.node_checks import on_node, unreported
 from skep.planner.explain.object_problems import listing
 
 PEERS = 8
-"""The nodes that each probe pings. Up to 10 nodes, this covers every pair."""
+"""The number of nodes that each probe pings. Up to 10 nodes, this covers every pair."""
 
 ATTEMPTS = 2
 """A fault counts once this many attempts have failed after every probe has started."""
@@ -21,10 +25,12 @@ MTU_OPTION = "com.docker.network.driver.mtu"
 ENCRYPTED_OPTION = "encrypted"
 
 DEFAULT_MTU = 1500
-"""Docker assumes this of the nodes' own network, and subtracts the size of its headers."""
+"""The MTU that Docker assumes of the nodes' own network. It subtracts the size of its headers."""
 
 UNNAMED = -1
+"""The `Reach.size` of a peer whose name does not resolve."""
 SILENT = 0
+"""The `Reach.size` of a peer that returns no packet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,10 +81,10 @@ class Reach:
 
 
 Reaches = Mapping[str, Mapping[str, Reach]]
-"""By the IDs of the probe's node and of its peer."""
+"""The result of each probe with each peer, by the IDs of the probe's node and of its peer."""
 
 Links = Mapping[tuple[str, str], Reach | None]
-"""By the IDs of the probe's node and of its peer. None if there were too few attempts to tell."""
+"""The result for each pair: the IDs of the probe's node and of its peer. None after too few attempts to tell."""
 
 
 def links(peers: Mapping[str, Sequence[str]], running: Collection[str], first: Reaches, last: Reaches) -> Links:
@@ -107,15 +113,20 @@ def overlay_findings(
     ends: defaultdict[str, dict[str, Reach]] = defaultdict(dict)
     for (one, other), reach in seen.items():
         if reach and reach.size <= ends[one].get(other, reach).size:
-            ends[one][other] = ends[other][one] = reach
+            ends[one][other] = reach
+            ends[other][one] = reach
     named = _above(ends, UNNAMED)
     answering = _above(ends, SILENT)
-    blame = _blamed(ends, named), _blamed(named, answering), _blamed(answering, _whole(answering))
+    unnamed_peers = _blamed(ends, named)
+    silent_peers = _blamed(named, answering)
+    narrow_peers = _blamed(answering, _whole(answering))
     for node in nodes:
         if node.id in missing:
             found = [unreported(check, node, missing[node.id]) for check in (Check.NAMES, Check.OVERLAY)]
         else:
-            unnamed, silent, narrow = ({names[id]: ends[node.id][id] for id in its[node.id]} for its in blame)
+            unnamed = {names[id] for id in unnamed_peers[node.id]}
+            silent = {names[id] for id in silent_peers[node.id]}
+            narrow = {names[id]: ends[node.id][id] for id in narrow_peers[node.id]}
             is_sure = node.id not in unsure
             found = [
                 _names(node, sorted(unnamed), is_sure and bool(ends[node.id])),
@@ -125,11 +136,13 @@ def overlay_findings(
 
 
 def _above(ends: _Ends, size: int) -> _Ends:
-    return {node: {peer: one for peer, one in its.items() if one.size > size} for node, its in ends.items()}
+    """The pairs that pass packets larger than `size`."""
+    return {node: {peer: reach for peer, reach in its.items() if reach.size > size} for node, its in ends.items()}
 
 
 def _whole(ends: _Ends) -> _Ends:
-    return {node: {peer: one for peer, one in its.items() if one.is_whole} for node, its in ends.items()}
+    """The pairs that pass full-size packets."""
+    return {node: {peer: reach for peer, reach in its.items() if reach.is_whole} for node, its in ends.items()}
 
 
 def _blamed(tried: _Ends, passed: _Ends) -> Mapping[str, list[str]]:
@@ -168,7 +181,7 @@ def _packets(kind: NetworkKind, node: Node, silent: list[str], narrow: Mapping[s
         detail = f"no packets pass between it and {listing(silent)}"
         return on_node(Check.OVERLAY, node, CheckResult.FAILED, detail, advice)
     if narrow:
-        worst = min(narrow.values(), key=lambda one: one.size)
+        worst = min(narrow.values(), key=lambda reach: reach.size)
         detail = f"small packets pass between it and {listing(sorted(narrow))}, {worst.mtu} bytes do not"
         return on_node(Check.OVERLAY, node, CheckResult.FAILED, detail, _mtu_advice(kind, worst))
     if not is_tested:
@@ -177,7 +190,10 @@ def _packets(kind: NetworkKind, node: Node, silent: list[str], narrow: Mapping[s
 
 
 def _mtu_advice(kind: NetworkKind, worst: Reach) -> str:
-    """The option is rounded down, because some links pass a few bytes more than their MTU."""
+    """Advise a larger MTU for the link, or an option for the networks that fits it.
+
+    The option is rounded down, because some links pass a few bytes more than their MTU.
+    """
     needed = kind.mtu or DEFAULT_MTU
     fitting = (needed - worst.mtu + worst.size) // 10 * 10
     networks = f"recreate {listing(list(kind.names))}" if kind.names else "create overlay networks"

@@ -14,10 +14,16 @@ REASONS = {CheckResult.FAILED: "CheckupFailed", CheckResult.WARNING: "CheckupWar
 INCOMPLETE = "CheckupIncomplete"
 
 _REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS)
-"""A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup."""
+"""Checks whose findings never become problems here.
+
+A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup.
+"""
 
 _ADVISORY = (Check.IPVS, Check.OVERLAP, Check.EXPOSURE)
-"""Their warnings would be problems that many users can never end, for example behind a cloud's firewall."""
+"""Checks that become problems only if they fail.
+
+Their warnings would be problems that many users can never end, for example behind a cloud's firewall.
+"""
 
 
 def _is_trouble(finding: Finding) -> bool:
@@ -31,17 +37,23 @@ def _key(finding: Finding) -> str:
 
 def open_findings(before: Sequence[Finding], found: Sequence[Finding]) -> tuple[Finding, ...]:
     """The findings to remember after a checkup. A fault stays until its check is made again, or its subject is gone."""
-    unmade = {_key(one) for one in found if one.result in (CheckResult.UNKNOWN, CheckResult.NOT_CHECKED)}
-    kept = (one for one in before if _is_trouble(one) and _key(one) in unmade)
-    return (*kept, *(one for one in found if _is_trouble(one) or one.result is CheckResult.UNKNOWN))
+    unmade = {_key(finding) for finding in found if finding.result in (CheckResult.UNKNOWN, CheckResult.NOT_CHECKED)}
+    kept = (finding for finding in before if _is_trouble(finding) and _key(finding) in unmade)
+    return (*kept, *(finding for finding in found if _is_trouble(finding) or finding.result is CheckResult.UNKNOWN))
 
 
 def beside_maintenance(found: Sequence[Finding], nodes: Sequence[Node]) -> Sequence[Finding]:
-    """A round reports the manager that it reboots. As a finding, that would be a problem until the next checkup."""
+    """Drop the finding about the quorum if all unreachable managers are under maintenance.
+
+    A round reports the manager that it reboots. As a finding, that would be a problem until the next checkup.
+    """
     lost = [node for node in nodes if node.reachability not in ("", "reachable")]
     if not (lost and all(map(is_maintained, lost))):
         return found
-    return [replace(one, result=CheckResult.NOT_CHECKED) if one.check is Check.QUORUM else one for one in found]
+    return [
+        replace(finding, result=CheckResult.NOT_CHECKED) if finding.check is Check.QUORUM else finding
+        for finding in found
+    ]
 
 
 def after_refusal(before: Sequence[Finding], why: str) -> tuple[Finding, ...]:
@@ -52,11 +64,13 @@ def after_refusal(before: Sequence[Finding], why: str) -> tuple[Finding, ...]:
 
 def problems(cluster: str, findings: Sequence[Finding]) -> Iterator[ProblemView]:
     """A problem for each fault, and one for all checks that could not be made."""
-    for one in filter(_is_trouble, findings):
-        of_kind = f" ({one.network})" if one.node and one.network else ""
-        yield _problem(cluster, _key(one), REASONS[one.result], f"{one.check}{of_kind}: {one.detail}", one)
-    if unknown := [one for one in findings if one.result is CheckResult.UNKNOWN]:
-        nodes = sorted({one.node for one in unknown if one.node})
+    for finding in filter(_is_trouble, findings):
+        of_kind = f" ({finding.network})" if finding.node and finding.network else ""
+        yield _problem(
+            cluster, _key(finding), REASONS[finding.result], f"{finding.check}{of_kind}: {finding.detail}", finding
+        )
+    if unknown := [finding for finding in findings if finding.result is CheckResult.UNKNOWN]:
+        nodes = sorted({finding.node for finding in unknown if finding.node})
         first = unknown[0]
         cause = f"some checks could not be made{' on ' + listing(nodes) if nodes else ''}: {first.detail}"
         yield _problem(cluster, "incomplete", INCOMPLETE, cause, Finding(first.check, first.result, "", first.advice))
@@ -72,8 +86,13 @@ def join_problem(cluster: str, faults: Sequence[Finding], retest_s: float) -> Pr
 
 
 def _problem(cluster: str, key: str, reason: str, cause: str, about: Finding) -> ProblemView:
-    """The kind `cluster` would stand for an outage."""
-    kind = "node" if about.node else "network" if about.network else "swarm"
+    """The problem of a finding. Its kind is never `cluster`, which would stand for an outage."""
+    if about.node:
+        kind = "node"
+    elif about.network:
+        kind = "network"
+    else:
+        kind = "swarm"
     return ProblemView(
         id=f"doctor/{cluster}/{key}",
         attention=Attention.NEEDS_YOU,

@@ -13,7 +13,10 @@ LIFE_S = 300
 """A container ends by itself after this time, even if no server is left to remove it."""
 
 DISK_SCRIPT = "stat -f -c 'disk %S %b %f %a %c %d' / /etc/hostname /volume && echo measured"
-"""These paths lie with the images, the containers' logs and the volumes. Each may be on a disk of its own."""
+"""Prints the space and inodes of the file systems at three paths.
+
+These paths lie with the images, the containers' logs and the volumes. Each may be on a disk of its own.
+"""
 
 DISK_MOUNT: Json = {"Type": "volume", "Target": "/volume"}
 """An anonymous volume, which is removed with its container."""
@@ -50,7 +53,10 @@ if [ -n "$data" ] && cd "$data"; then
 fi 2>/dev/null
 for _ in $(seq {LIFE_S}); do echo tick; sleep 1; done
 """
-"""The arguments are names of volumes."""
+"""Prints a node's disks, IPVS, largest logs, volumes and certificates, and then a `tick` each second.
+
+The arguments are names of volumes. The times of the ticks in the log show the node's clock.
+"""
 
 NETWORK_SCRIPT = rf"""
 addresses=$(ip -o address show) && routes=$({LIST_ROUTES}) || exit
@@ -68,7 +74,9 @@ cat /host/etc/docker/daemon.json $(grep -slx dockerd /host/proc/[0-9]*/comm | se
     tr -d '\000\t\r\n" ' | grep -Eq '(iptables|ip-masq)[:=]false|firewall-backend[:=]?nftables' && echo own-rules
 echo end
 """
-"""The image has no iptables, so the host's own reads the rules. Without a table's name, it loads no kernel module.
+"""Prints a host's addresses, routes, interfaces that do not forward, and iptables rules.
+
+The image has no iptables, so the host's own reads the rules. Without a table's name, it loads no kernel module.
 
 It leaves out a table in which a VPN or a firewall has put a rule that only nft can list, and still exits 0.
 """
@@ -101,7 +109,9 @@ for id in "$@"; do [ "$id" = "$own" ] && break; at=$((at + 1)); done
 done
 sleep {LIFE_S}
 """
-"""The arguments are the offsets and the ring of nodes. A probe's host name is its node's ID, and so a name in DNS.
+"""Pings each peer, and prints the largest packet that passes.
+
+The arguments are the offsets and the ring of nodes. A probe's host name is its node's ID, and so a name in DNS.
 
 A list of all tasks would not do: from about 30 on, it no longer fits into an answer that busybox can read.
 """
@@ -147,14 +157,21 @@ def probe_job(target: Target, network_id: str) -> JsonObject:
 
 def probe_network(name: str, labels: Mapping[str, str], kind: NetworkKind, subnet: str) -> JsonObject:
     """A network like those of the kind. Probes on the users' own would take addresses, which may be scarce."""
-    options = {**({ENCRYPTED_OPTION: ""} if kind.is_encrypted else {}), **if_set(**{MTU_OPTION: str(kind.mtu or "")})}
+    options: dict[str, Json] = {}
+    if kind.is_encrypted:
+        options[ENCRYPTED_OPTION] = ""
+    if kind.mtu:
+        options[MTU_OPTION] = str(kind.mtu)
     ipam: Json = {"Driver": "default", "Config": [{"Subnet": subnet}]} if subnet else None
     body: JsonObject = {"Name": name, "Driver": "overlay", "Internal": True, "Labels": labels, "Options": options}
     return {**body, **if_set(IPAM=ipam)}
 
 
 def _service(target: Target, script: str, words: Sequence[str], more: JsonObject, network_id: str = "") -> JsonObject:
-    """Like that of a run, it has no job mode. The report is read from its log, whatever the default driver is."""
+    """A global service that runs the script once on each node of the target.
+
+    Like that of a run, it has no job mode. The report is read from its log, whatever the default driver is.
+    """
     return {
         "Name": target.name,
         "Labels": target.labels,

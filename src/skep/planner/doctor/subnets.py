@@ -17,24 +17,29 @@ from skep.model.stack_objects import ClusterObject
 from skep.planner.stacks.objects import references
 
 WARNING_PERCENT = 80
+"""The share of used addresses that gives a warning. A rollout that starts new tasks first needs spare ones."""
 FAILED_PERCENT = 95
-"""A rollout that starts new tasks first needs spare addresses."""
+"""The share of used addresses that fails the check."""
 
 DEFAULT_ADDRESSES = 254
-"""Those of a /24, which a network gets from Swarm's default pool."""
+"""The addresses of a /24, which a network gets from Swarm's default pool."""
 
 PROBE_POOL = IPv4Network("198.18.0.0/15")
-"""Reserved for tests of networks (RFC 2544)."""
+"""The range for the probes' subnets. It is reserved for tests of networks (RFC 2544)."""
 
 
 def overlays(networks: Iterable[ClusterObject]) -> list[ClusterObject]:
     """The users' overlay networks. One that has got no subnet has no driver either."""
-    own = (one for one in networks if one.spec.get("Scope") == "swarm" and PROBE_LABEL not in one.labels)
-    return sorted((one for one in own if one.spec.get("Driver") in ("overlay", "")), key=lambda one: one.name)
+    own = (
+        network for network in networks if network.spec.get("Scope") == "swarm" and PROBE_LABEL not in network.labels
+    )
+    return sorted(
+        (network for network in own if network.spec.get("Driver") in ("overlay", "")), key=lambda network: network.name
+    )
 
 
 def is_ingress(network: ClusterObject) -> bool:
-    """Whether it is the network of the routing mesh."""
+    """Whether this is the network of the routing mesh."""
     return network.spec.get("Ingress") is True
 
 
@@ -46,8 +51,8 @@ def subnets_of(network: JsonObject, *keys: str) -> Iterator[IPv4Network]:
 
 
 def capacity(network: JsonObject) -> int:
-    """The IPv4 addresses that it can give out, or 0 if it has no such subnet."""
-    return sum(max(0, one.num_addresses - 2) for one in subnets_of(network, "IPRange", "Subnet"))
+    """The number of IPv4 addresses that a network can give out, or 0 if it has no such subnet."""
+    return sum(max(0, subnet.num_addresses - 2) for subnet in subnets_of(network, "IPRange", "Subnet"))
 
 
 def probe_subnets(networks: Iterable[ClusterObject], nodes: int) -> Iterator[str]:
@@ -73,7 +78,7 @@ class User:
         return nodes if self.replicas is None else self.replicas
 
     def addresses(self, nodes: int) -> int:
-        """Those that it takes on each of its networks."""
+        """The number of addresses that it takes on each of its networks."""
         return self.has_vip + self.tasks(nodes)
 
 
@@ -82,7 +87,11 @@ def live_user(service: Service, networks: Collection[ClusterObject]) -> User:
     spec = service.spec
     targets = {name for kind, name in references(service.spec) if kind == "network"}
     in_mesh = any(value_at(port, "PublishMode") != "host" for port in list_at(spec, "EndpointSpec", "Ports"))
-    names = (one.name for one in networks if {one.id, one.name} & targets or (in_mesh and is_ingress(one)))
+    names = (
+        network.name
+        for network in networks
+        if {network.id, network.name} & targets or (in_mesh and is_ingress(network))
+    )
     replicas = None if is_global(spec) else number_at(spec, "Mode", "Replicated", "Replicas")
     return User(frozenset(names), value_at(spec, "EndpointSpec", "Mode") != "dnsrr", replicas)
 
@@ -97,7 +106,9 @@ def planned_user(spec: WorkloadSpec, ingress: str = "ingress") -> User:
 def grown(user: User, before: User | None, nodes: int) -> frozenset[str]:
     """The networks on which a service takes more addresses than before."""
     is_larger = before is None or user.addresses(nodes) > before.addresses(nodes)
-    return user.networks - before.networks if before and not is_larger else user.networks
+    if before and not is_larger:
+        return user.networks - before.networks
+    return user.networks
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +123,7 @@ class Usage:
     def in_use(self) -> list[ClusterObject]:
         """The networks, without that of the routing mesh unless a service publishes a port on it."""
         used = {name for user in self.users.values() for name in user.networks}
-        return [one for one in self.networks if one.name in used or not is_ingress(one)]
+        return [network for network in self.networks if network.name in used or not is_ingress(network)]
 
     def tasks_by_network(self) -> Mapping[str, list[Task]]:
         """The tasks that have not ended. A container from `docker run` has a task without a service."""
@@ -139,7 +150,7 @@ def live_usage(
 
 def balanced_services(usage: Usage, services: Iterable[Service]) -> dict[str, list[str]]:
     """The running services with a virtual IP that each node's containers or ports lead to, by the node's ID."""
-    names = {one.id: one.name for one in services}
+    names = {service.id: service.name for service in services}
     found = defaultdict[str, set[str]](set)
     tasks = usage.tasks_by_network()
     for network in usage.networks:

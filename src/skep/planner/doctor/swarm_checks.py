@@ -18,7 +18,10 @@ def swarm_findings(nodes: Sequence[Node]) -> list[Finding]:
 
 
 def _quorum(nodes: Sequence[Node]) -> Finding:
-    """One manager is a choice. Two are a mistake, because the loss of either one stops the Swarm."""
+    """Judge how many managers may fail.
+
+    One manager is a choice. Two are a mistake, because the loss of either one stops the Swarm.
+    """
     managers = [node for node in nodes if node.reachability]
     lost = sorted(node.name for node in managers if node.reachability != "reachable")
     spare = len(managers) - len(lost) - majority(len(managers))
@@ -35,11 +38,12 @@ def _quorum(nodes: Sequence[Node]) -> Finding:
 
 
 def _presence(node: Node, nodes: Sequence[Node]) -> Finding:
+    """Judge whether a node is ready, down, or a stale entry of a machine that has joined again."""
     if node.state == "ready":
         return on_node(Check.NODES, node, CheckResult.OK, "ready")
     demotion = f"`docker node demote {node.id}` and " if node.role == "manager" else ""
     removal = f"remove it with {demotion}`docker node rm {node.id}`"
-    if any(one.hostname == node.hostname and one.created_s > node.created_s and serves(one) for one in nodes):
+    if any(other.hostname == node.hostname and other.created_s > node.created_s and serves(other) for other in nodes):
         detail = "stale: a node of this name has joined since"
         return on_node(Check.NODES, node, CheckResult.WARNING, detail, f"if that is the same machine, {removal}")
     detail = "down, and still in the Swarm" if node.state == "down" else "has not reported to the leader"
@@ -47,7 +51,7 @@ def _presence(node: Node, nodes: Sequence[Node]) -> Finding:
 
 
 def _versions(nodes: Sequence[Node]) -> Iterator[Finding]:
-    """Only major versions are compared. The others differ during each round of updates."""
+    """Compare the nodes' major versions of the Engine. The others differ during each round of updates."""
     ready = [node for node in nodes if node.state == "ready"]
     majors = {node.id: int(found[0]) for node in ready if (found := re.match(r"[0-9]+", node.engine_version))}
     newest = max(majors.values(), default=0)

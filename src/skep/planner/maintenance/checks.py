@@ -20,21 +20,23 @@ from skep.planner.stacks.objects import references
 from skep.planner.volumes.sites import SwarmData
 
 ROLES = ("manager", "leader", "worker")
-"""In the order of a round. With the leader last among the managers, the Swarm elects only once."""
+"""The roles in the order of a round. With the leader last among the managers, the Swarm elects only once."""
 
 PAUSED = "it is paused, so its pinned services would not start again"
 
 OTHER_ENCRYPTION = re.compile(r"29\.(?:[01]|2\.0)(?![0-9])")
-"""Encrypted overlays pass nothing between these Engines and all others, earlier or later."""
+"""The Engine versions whose encrypted overlays pass nothing to all others, earlier or later."""
 
 
 def role_of(node: Node) -> str:
-    """One of ROLES."""
-    return "leader" if node.leader else "manager" if node.reachability else "worker"
+    """The node's role in a round: one of ROLES."""
+    if node.leader:
+        return "leader"
+    return "manager" if node.reachability else "worker"
 
 
 def rank_of(node: Node) -> int:
-    """The place of its role in a round."""
+    """The place of the node's role in a round."""
     return ROLES.index(role_of(node))
 
 
@@ -52,9 +54,9 @@ def down_fault(nodes: Iterable[Node], ignored: Collection[str]) -> str:
 
 def quorum_fault(node: Node, nodes: Sequence[Node]) -> str:
     """Why the managers cannot spare this node, although a Swarm of their number could. No force overrules that."""
-    managers = [one for one in nodes if one.reachability]
-    others = [one for one in managers if one.id != node.id]
-    missing = sorted(one.name for one in others if not serves(one))
+    managers = [other for other in nodes if other.reachability]
+    others = [other for other in managers if other.id != node.id]
+    missing = sorted(other.name for other in others if not serves(other))
     if not node.reachability or not missing or len(others) - len(missing) >= majority(len(managers)):
         return ""
     if is_after_election(others):
@@ -75,7 +77,8 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
     A round waits for the jobs that are running. Their future runs have an outage if they need a volume of the node.
     """
     jobs = {service.name for service in swarm.services if ends(service)}
-    own = [Outage("", why)] if (why := no_spare(node, swarm.nodes)) else []
+    why = no_spare(node, swarm.nodes)
+    own = [Outage("", why)] if why else []
     lasting = [effect for effect in effects if effect.service not in jobs]
     idle = (effect for effect in effects if effect.service in jobs and effect.pinned and not effect.replicas)
     lasting += (replace(effect, detail=f"its runs wait for volume {', '.join(effect.volumes)}") for effect in idle)
@@ -84,7 +87,10 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
 
 def no_spare(node: Node, nodes: Sequence[Node]) -> str:
     """Why the managers are too few to work without this node, or ""."""
-    return _NO_SPARE.get(sum(bool(one.reachability) for one in nodes), "") if node.reachability else ""
+    if not node.reachability:
+        return ""
+    managers = sum(bool(other.reachability) for other in nodes)
+    return _NO_SPARE.get(managers, "")
 
 
 def _outage(effect: DrainEffectView) -> Outage:
@@ -168,7 +174,7 @@ def version_warning(names: Sequence[str], before: str, after: str, *, is_past: b
 
 def avoidance(outages: Sequence[Outage], *, are_allowed: bool) -> str:
     """Why a scheduled round skips a node with these outages, or ""."""
-    if strays := [str(one) for one in outages if one.leaves_data]:
+    if strays := [str(outage) for outage in outages if outage.leaves_data]:
         return f"a service would leave its data behind ({'; '.join(strays)})"
-    told = "" if are_allowed else "; ".join(map(str, outages))
-    return told and f"its group does not set AllowOutages ({told})"
+    unallowed = "" if are_allowed else "; ".join(map(str, outages))
+    return f"its group does not set AllowOutages ({unallowed})" if unallowed else ""

@@ -1,4 +1,7 @@
-"""Decides which due times of jobs and backups wait for a round. A hold is the reason, or ""."""
+"""Decides which due times of jobs and backups wait for a round of maintenance.
+
+A *hold* is the reason for such a wait, or "" if there is none.
+"""
 
 from skep.model.maintenance import Maintenance, RoundState, RoundStep, StoredRound
 from skep.planner.schedules import LATE_MAX_S
@@ -8,20 +11,24 @@ CATCH_UP_S = 300.0
 
 
 def hold_of_job(stored: StoredRound, workload: str, now_s: float) -> str:
-    """A job waits only if it needs the node."""
+    """The reason why a job waits for the round, or "". It waits only if it needs the node that is out."""
     return _node_out(stored, now_s) if workload in stored.visit.dependants else ""
 
 
 def hold_of_backup(stored: StoredRound, now_s: float) -> str:
-    """Any node may have the volume or serve the repository. Frequent backups must not keep a node busy for ever."""
+    """The reason why a backup waits for the round, or "".
+
+    Any node may have the volume or serve the repository. Frequent backups must not keep a node busy for ever.
+    """
     is_starved = stored.round.state is RoundState.RUNNING and stored.visit.is_impatient
     return _node_out(stored, now_s) or ("a round of maintenance was waiting for its turn" if is_starved else "")
 
 
 def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
-    """Frequent work that became overdue at `late_s`, during a round, gets another hour.
+    """Whether a round excuses work that became overdue at `late_s`.
 
-    The rounds of groups that are due together count as one.
+    Frequent work that became overdue during a round gets another hour. The rounds of groups that are due together count
+    as one.
     """
     if document.last is None or not 0 <= now_s - late_s < LATE_MAX_S:
         return False
@@ -33,7 +40,7 @@ def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
 
 
 def _node_out(stored: StoredRound, now_s: float) -> str:
-    """After a stop, the user has an hour to bring a drained node back."""
+    """Name the node that the round has taken out, or return "". After a stop, the user has an hour to bring it back."""
     round = stored.round
     may_return = round.step not in (RoundStep.TEST, RoundStep.SETTLE) and abs(now_s - round.ended_s) < LATE_MAX_S
     if round.node and (round.state is RoundState.RUNNING or may_return):

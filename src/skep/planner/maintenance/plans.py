@@ -15,7 +15,7 @@ from skep.planner.volumes.real_mounts import MountReport
 from skep.planner.volumes.sites import SwarmData
 
 Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]
-"""The effects of a node's drain in such a Swarm."""
+"""Predicts the effects of a node's drain in such a Swarm."""
 
 IGNORED = "it is ignored"
 
@@ -65,14 +65,18 @@ def left_out(node: Node, survey: RoundSurvey) -> str:
 
 
 def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
-    """A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down."""
+    """The nodes of a round in their order, with its warnings and the obstacles to its start.
+
+    A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down.
+    """
     chosen = [node for node in survey.swarm.nodes if node.id in survey.chosen]
     swarm = survey.swarm
     nodes = []
     strays: dict[str, str] = {}
     for node in sorted(chosen, key=lambda one: (checks.rank_of(one), one.name, one.id)):
         effects = survey.predict(node, swarm)
-        nodes.append(planned := _planned(request, survey, node, effects))
+        planned = _planned(request, survey, node, effects)
+        nodes.append(planned)
         if planned.state is NodeProgress.PENDING:
             strays = {one.service: one.detail for one in effects if one.volumes and one.effect != "stop"} | strays
             swarm = replace(swarm, tasks=_after_drain(node, swarm))
@@ -80,13 +84,15 @@ def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
     hosts = {node.name: survey.hosts[node.id] for node in taken if node.id in survey.hosts}
     warnings = tuple(f"{name}: {detail}" for name, detail in strays.items())
     warnings += (*_restart_warnings(hosts), *_version_warnings(hosts))
-    warnings += (NO_PROBE,) if taken and swarm.nodes[1:] and not survey.can_probe else ()
+    if taken and len(swarm.nodes) > 1 and not survey.can_probe:
+        warnings += (NO_PROBE,)
     warnings += tuple(survey.mounts.on({node.id for node in taken}).cautions)
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
 
 
 def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Sequence[DrainEffectView]) -> RoundNode:
+    """One node of the plan: skipped with a reason, or pending with its outages."""
     planned = RoundNode(node.id, node.name, checks.role_of(node))
     outages = checks.outages_of(node, survey.swarm, effects)
     why = left_out(node, survey)
@@ -102,21 +108,25 @@ def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Se
 
 def _after_drain(node: Node, swarm: SwarmData) -> Sequence[Task]:
     """The tasks once the node is back. Replicas that have moved share a later node, and may stop together there."""
-    scheduler = Scheduler([one for one in swarm.nodes if one.id != node.id], swarm.services, swarm.tasks)
+    scheduler = Scheduler([peer for peer in swarm.nodes if peer.id != node.id], swarm.services, swarm.tasks)
     services = {service.id: service for service in swarm.services if not checks.ends(service)}
     counts = Counter((task.service_id, task.node_id) for task in swarm.tasks)
     tasks = []
     for task in swarm.tasks:
         is_moved = task.node_id == node.id and task.slot and task.service_id in services
         fitting = scheduler.fitting(services[task.service_id])[0] if is_moved else []
-        target = min(((counts[task.service_id, one.id], at) for at, one in enumerate(fitting)), default=None)
-        tasks.append(replace(task, node_id=fitting[target[1]].id) if target else task)
-        counts[task.service_id, tasks[-1].node_id] += bool(target)
+        if not fitting:
+            tasks.append(task)
+            continue
+        loads = [counts[task.service_id, other.id] for other in fitting]
+        target = fitting[loads.index(min(loads))]
+        tasks.append(replace(task, node_id=target.id))
+        counts[task.service_id, target.id] += 1
     return tasks
 
 
 def _restart_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
-    """Settings that keep a node from returning. They matter without a reboot too: a command may restart Docker."""
+    """Warn of settings that keep a node from returning. They matter without a reboot: a command may restart Docker."""
     if names := [name for name, host in hosts.items() if host.boot.has_live_restore]:
         yield (
             f"Docker will not start again on {', '.join(names)}, because live-restore does not work in a Swarm. "
@@ -137,6 +147,7 @@ def _version_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
 
 
 def _obstacles(request: RoundRequest, survey: RoundSurvey, taken: Sequence[RoundNode]) -> Iterator[str]:
+    """The reasons why a round that a user asks for cannot start. `taken` are the nodes that it would not skip."""
     nodes = survey.swarm.nodes
     ids = {one.id for one in taken}
     if not taken:

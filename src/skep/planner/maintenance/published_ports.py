@@ -37,7 +37,9 @@ def fault(swarm: SwarmData, known: Sequence[PublishedPort], tried: Sequence[Publ
     names = {node.id: node.name for node in swarm.nodes}
     lost = (port for port in tried if now[port.name][port.node_id] < _expected(port, before))
     texts = sorted({f"port {port.number} of {port.service} on node {names[port.node_id]}" for port in lost})
-    return f"{listing(texts)} no longer {'answer' if texts[1:] else 'answers'} from outside the host" if texts else ""
+    if not texts:
+        return ""
+    return f"{listing(texts)} no longer {'answer' if len(texts) > 1 else 'answers'} from outside the host"
 
 
 def _ranks(ports: Iterable[PublishedPort]) -> dict[str, dict[str, int]]:
@@ -49,12 +51,20 @@ def _ranks(ports: Iterable[PublishedPort]) -> dict[str, dict[str, int]]:
 
 
 def _expected(port: PublishedPort, before: dict[str, dict[str, int]]) -> int:
+    """The rank of the reply that a port must reach; 0 if it need not answer.
+
+    That is its earlier reply on this node. A host-mode port that is new here must match the worst of its earlier
+    answers.
+    """
     ranks = before.get(port.name, {})
     return ranks.get(port.node_id, 0 if port.is_in_mesh else min(filter(None, ranks.values()), default=0))
 
 
 def _published(swarm: SwarmData) -> Iterator[PublishedPort]:
-    """A service without a running task has no ports: a user or a backup may have stopped it."""
+    """The published ports of all services, on each node that serves them.
+
+    A service without a running task has no ports: a user or a backup may have stopped it.
+    """
     up = [node.id for node in swarm.nodes if serves(node)]
     services = {service.id: service for service in swarm.services if not ends(service)}
     tasks = [task for task in swarm.tasks if task.runs and task.node_id in up and task.service_id in services]

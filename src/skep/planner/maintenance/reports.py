@@ -12,20 +12,20 @@ KIND = "maintenance"
 """The kind of these problems. Their subject is the cluster."""
 
 SHOWN_S = 86_400.0
-"""How long the shortfall of a scheduled round is a problem."""
+"""How long a shortfall, the work that a scheduled round has left undone, is a problem."""
 
 
 def with_round(document: Maintenance, stored: StoredRound) -> Maintenance:
     """Note a round's new state. A scheduled round leaves a shortfall, which a later round of those nodes makes up."""
     round = stored.round
-    done = {one.id for one in round.nodes if one.state is NodeProgress.DONE}
-    left = [one for one in round.nodes if one.state is NodeProgress.SKIPPED and not one.has_left]
-    left = [one for one in left if one.id not in round.ignored]
+    done = {node.id for node in round.nodes if node.state is NodeProgress.DONE}
+    left = [node for node in round.nodes if node.state is NodeProgress.SKIPPED and not node.has_left]
+    left = [node for node in left if node.id not in round.ignored]
 
     def after(due: Due) -> Due:
         if due.group == round.group and round.state is RoundState.SUCCEEDED and left:
-            why = "; ".join(f"node {one.name} was skipped: {one.note}" for one in left)
-            return replace(due, shortfall=why, left=tuple(one.id for one in left), noted_s=round.ended_s)
+            why = "; ".join(f"node {node.name} was skipped: {node.note}" for node in left)
+            return replace(due, shortfall=why, left=tuple(node.id for node in left), noted_s=round.ended_s)
         rest = tuple(id for id in due.left if id not in done)
         return due if rest == due.left else replace(due, left=rest, shortfall=due.shortfall if rest else "")
 
@@ -34,7 +34,7 @@ def with_round(document: Maintenance, stored: StoredRound) -> Maintenance:
 
 def with_due(document: Maintenance, due: Due) -> Maintenance:
     """Replace the last due time of its group."""
-    return replace(document, dues=(*(one for one in document.dues if one.group != due.group), due))
+    return replace(document, dues=(*(other for other in document.dues if other.group != due.group), due))
 
 
 def passed_over(group: str, due_s: float, why: str, now_s: float) -> Due:
@@ -77,22 +77,22 @@ def _round_events(old: Round | None, new: Round) -> Iterator[tuple[str, str]]:
 
 
 def reason_of(round: Round) -> str:
-    """`ann (a new kernel)`."""
+    """Say who started the round, and why: `ann (a new kernel)`."""
     return f"{round.who} ({round.why})" if round.why else round.who
 
 
 def _count(round: Round) -> str:
-    return f"{sum(one.state is NodeProgress.DONE for one in round.nodes)} of {len(round.nodes)}"
+    return f"{sum(node.state is NodeProgress.DONE for node in round.nodes)} of {len(round.nodes)}"
 
 
 # --- Problems
 
 
 def problems_of(document: Maintenance, now_s: float) -> list[ProblemView]:
-    """A round that is open, and the recent shortfalls of schedules."""
+    """The problems of a cluster's maintenance: a round that is open, and the recent shortfalls of schedules."""
     found = [_round_problem(document.last)] if document.last and document.last.round.is_open else []
-    recent = (one for one in document.dues if one.shortfall and abs(now_s - one.noted_s) < SHOWN_S)
-    return found + [_shortfall_problem(document.cluster, one) for one in recent]
+    recent = (due for due in document.dues if due.shortfall and abs(now_s - due.noted_s) < SHOWN_S)
+    return found + [_shortfall_problem(document.cluster, due) for due in recent]
 
 
 def _problem(cluster: str, reason: str, cause: str, since_s: float) -> ProblemView:
@@ -135,7 +135,8 @@ def left_behind(stored: StoredRound) -> str:
     if round.node is None or round.step in (RoundStep.TEST, RoundStep.SETTLE):
         return ""
     down = listing(list(stored.visit.accepted)) if stored.visit.accepted else ""
-    return f", and node {round.node.name} may still be drained" + f", with an outage of {down}" * bool(down)
+    outage = f", with an outage of {down}" if down else ""
+    return f", and node {round.node.name} may still be drained{outage}"
 
 
 def _shortfall_problem(cluster: str, due: Due) -> ProblemView:

@@ -26,7 +26,7 @@ def next_move(swarm: SwarmData, emptied: Collection[str], unmoved: Collection[st
 
 
 def _may_move(service: Service, swarm: SwarmData) -> bool:
-    """Only a move that leaves no data behind, causes no outage, and replaces no other replica."""
+    """Whether moving a replica leaves no data behind, causes no outage, and replaces no other replica."""
     has_spare = is_paced(service) and number_at(service.spec, "Mode", "Replicated", "Replicas") > 1
     tasks = swarm.tasks_of(service)
     return (
@@ -40,7 +40,10 @@ def _may_move(service: Service, swarm: SwarmData) -> bool:
 
 
 def _moves(service: Service, swarm: SwarmData, emptied: Collection[str]) -> Iterator[tuple[tuple[int, int], Move]]:
-    """Swarm chooses the target: the node with the fewest replicas of the service, and then the fewest of all."""
+    """The useful moves of a service, each with its gain: the difference in its replicas, and in all tasks.
+
+    Swarm chooses the target: the node with the fewest replicas of the service, and then the fewest of all.
+    """
     own = Counter(t.node_id for t in swarm.tasks_of(service))
     totals = Counter(t.node_id for t in swarm.tasks)
     fitting = [node.id for node in Scheduler(swarm.nodes, swarm.services, swarm.tasks).fitting(service)[0]]
