@@ -36,6 +36,7 @@ class KeptVolume:
 
     @property
     def is_link(self) -> bool:
+        """Whether Docker named the volume, so that an empty one carries the labels for it."""
         return is_named_by_docker(self.name)
 
     @property
@@ -68,34 +69,34 @@ def read_kept(volumes: Iterable[Volume]) -> list[KeptVolume]:
     """The kept volumes that these volumes are, or stand for."""
     return [
         KeptVolume(labels[OWNER_LABEL], int(labels[_SET_LABEL]), labels[_TARGET_LABEL], labels.get(_LINK_LABEL, name))
-        for name, labels in sorted((one.name, one.labels) for one in volumes)
+        for name, labels in sorted((volume.name, volume.labels) for volume in volumes)
         if {OWNER_LABEL, _TARGET_LABEL} <= labels.keys() and labels.get(_SET_LABEL, "").isdecimal()
     ]
 
 
 def new_volume(workload: str, number: int, target: str) -> KeptVolume:
-    """The name shows the path to people. The checksum tells similar paths apart."""
+    """A new volume for a set. Its name shows the path to people, and a checksum tells similar paths apart."""
     path = re.sub(r"[^a-zA-Z0-9]+", "-", target).strip("-")[-_PATH_CHARS:]
     return KeptVolume(workload, number, target, f"{workload}.{number}.{path}.{zlib.crc32(target.encode()):08x}")
 
 
 def set_of(container: Container, kept: Iterable[KeptVolume]) -> int:
     """The number of the container's set, or 0 if it has none."""
-    names = {one.name for one in container.volumes}
-    return next((one.number for one in kept if one.name in names), 0)
+    names = {volume.name for volume in container.volumes}
+    return next((volume.number for volume in kept if volume.name in names), 0)
 
 
 def unknown_volumes(workload: str, container: Container, kept: Sequence[KeptVolume]) -> list[KeptVolume]:
     """The volumes that Docker named for this container and that are in no set yet, with the set that they join."""
-    known = {one.name for one in kept}
-    number = set_of(container, kept) or _unused_number({one.number for one in kept})
-    found = (one for one in container.volumes if is_named_by_docker(one.name) and one.name not in known)
-    return [KeptVolume(workload, number, one.target, one.name) for one in found]
+    known = {volume.name for volume in kept}
+    number = set_of(container, kept) or _unused_number({volume.number for volume in kept})
+    found = (volume for volume in container.volumes if is_named_by_docker(volume.name) and volume.name not in known)
+    return [KeptVolume(workload, number, volume.target, volume.name) for volume in found]
 
 
 def choose_set(kept: Iterable[KeptVolume], in_use: Collection[int], preferred: Iterable[int]) -> int:
     """The first free set among `preferred`, or else the lowest free one, or else a new one."""
-    numbers = sorted({one.number for one in kept})
+    numbers = sorted({volume.number for volume in kept})
     return next((n for n in (*preferred, *numbers) if n in numbers and n not in in_use), _unused_number(numbers))
 
 
@@ -105,17 +106,19 @@ def _unused_number(numbers: Collection[int]) -> int:
 
 def targets(body: JsonObject, image_volumes: Iterable[str]) -> list[str]:
     """The paths at which Docker would give the container an anonymous volume."""
-    mounts = {clean_path(value_at(one, "Target")): one for one in list_at(body, "HostConfig", "Mounts")}
+    mounts = {clean_path(value_at(mount, "Target")): mount for mount in list_at(body, "HostConfig", "Mounts")}
     written = {
-        path for path, one in mounts.items() if value_at(one, "Type") == "volume" and not value_at(one, "Source")
+        path for path, mount in mounts.items() if value_at(mount, "Type") == "volume" and not value_at(mount, "Source")
     }
-    bound = {clean_path(str(one).split(":")[1]) for one in list_at(body, "HostConfig", "Binds")}
+    bound = {clean_path(str(mount).split(":")[1]) for mount in list_at(body, "HostConfig", "Binds")}
     return sorted(written | (set(map(clean_path, image_volumes)) - mounts.keys() - bound))
 
 
 def with_volumes(body: JsonObject, names: Mapping[str, str]) -> dict[str, Json]:
     """Mount the volumes in `names`, which goes by target."""
-    mounts = {clean_path(value_at(one, "Target")): object_at(one) for one in list_at(body, "HostConfig", "Mounts")}
+    mounts = {
+        clean_path(value_at(mount, "Target")): object_at(mount) for mount in list_at(body, "HostConfig", "Mounts")
+    }
     for target, name in sorted(names.items()):
         mounts[target] = {"Type": "volume", "Target": target, **mounts.get(target, {}), "Source": name}
     host = {**object_at(body, "HostConfig"), "Mounts": list(mounts.values())}

@@ -15,14 +15,16 @@ ARCHITECTURE_KEY = "node.platform.arch"
 
 
 def constraint_parts(constraint: str) -> tuple[str, str, str]:
-    """Key, operator and value."""
+    """Split a constraint into its key, operator and value."""
     match = _CONSTRAINT.fullmatch(constraint)
     return (match[1], match[2], match[3]) if match else (constraint, "==", "")
 
 
 def is_met(constraint: str, value: str | None) -> bool:
-    """Whether `value` (None if unset) meets the constraint. Ignores case like SwarmKit, and accepts every name of an
-    architecture."""
+    """Whether `value` (None if unset) meets the constraint.
+
+    Ignores case like SwarmKit, and accepts every name of an architecture.
+    """
     key, operator, wanted = constraint_parts(constraint)
     if value is not None and key.lower() == ARCHITECTURE_KEY:
         value = architecture(value)
@@ -61,7 +63,7 @@ def holds(constraint: str, node: Node) -> bool:
 
 
 def _has_address(constraint: str, node: Node) -> bool:
-    """SwarmKit takes an address or a network."""
+    """Whether the node meets a constraint on `node.ip`. SwarmKit takes an address or a network."""
     _, operator, wanted = constraint_parts(constraint)
     try:
         return (ip_address(node.addr) in ip_network(wanted, strict=False)) == (operator == "==")
@@ -73,7 +75,7 @@ def explain_unmet(constraints: Iterable[str], nodes: Iterable[Node]) -> str:
     """Name the constraints that exclude all available nodes, if any do."""
     checked = list(constraints)
     available = list(filter(is_open, nodes))
-    if not checked or any(all(holds(one, node) for one in checked) for node in available):
+    if not checked or any(all(holds(constraint, node) for constraint in checked) for node in available):
         return ""
-    unmet = [one for one in checked if not any(holds(one, node) for node in available)]
+    unmet = [constraint for constraint in checked if not any(holds(constraint, node) for node in available)]
     return f"no available node meets {' or '.join(unmet) or ' and '.join(checked)}"

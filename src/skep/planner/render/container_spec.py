@@ -135,7 +135,7 @@ def name_of(workload: str, slot: str, request: str) -> str:
 
 
 def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
-    """Docker's restart policy is off, because skep replaces exited containers itself (W31)."""
+    """The HostConfig. Docker's restart policy is off, because skep replaces exited containers itself (W31)."""
     bindings: dict[str, Json] = {_target(p): _bindings(spec.ports, _target(p)) for p in spec.ports}
     binds = _created_binds(spec)
     optional: dict[str, Json] = {
@@ -151,7 +151,10 @@ def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
 
 
 def _created_binds(spec: WorkloadSpec) -> dict[Mount, str]:
-    """An engine creates a missing source only for this older form, which has no room for a colon or a placeholder."""
+    """The bind mounts whose source the engine must create, each with its text for `Binds`.
+
+    An engine creates a missing source only for this older form, which has no room for a colon or a placeholder.
+    """
     targets = list_at(spec.stack.engine_only, CREATED_SOURCES) if spec.stack else ()
     return {
         m: f"{m.source}:{m.target}:{'ro' if m.read_only else 'rw'}{f',{m.propagation}' if m.propagation else ''}"
@@ -185,7 +188,10 @@ def _target(port: Port) -> str:
 
 
 def _bindings(ports: Iterable[Port], target: str) -> list[Json]:
-    """Ports are published on the container's host in either mode. Without a number, Docker chooses one."""
+    """The host's bindings for one port of the container.
+
+    Ports are published on the container's host in either mode. Without a number, Docker chooses one.
+    """
     return [
         {"HostPort": str(p.published) if p.published else "", **if_set(HostIp=p.host_ip)}
         for p in ports
@@ -214,16 +220,21 @@ def _resources(resources: Resources) -> dict[str, Json]:
 
 
 def _networking(spec: WorkloadSpec, format: int) -> JsonObject:
-    """On user-defined networks, containers find each other by the workload's name, as in Swarm mode."""
+    """The NetworkingConfig, with the aliases and options of each network.
+
+    On user-defined networks, containers find each other by the workload's name, as in Swarm mode.
+    """
     tasks = (f"tasks.{spec.name}", f"tasks.{spec.stack.service}") if spec.stack else ()
     further = [name for name in spec.networks[1:] if spec.stack or (format >= 2 and name == "bridge")]
     ends: dict[str, Json] = {
-        one.name: if_set(
-            Aliases=None if one.name in BUILTIN_NETWORKS else list(dict.fromkeys((spec.name, *one.aliases, *tasks))),
-            DriverOpts=dict(one.options),
+        network.name: if_set(
+            Aliases=None
+            if network.name in BUILTIN_NETWORKS
+            else list(dict.fromkeys((spec.name, *network.aliases, *tasks))),
+            DriverOpts=dict(network.options),
         )
-        for one in attachments_of(spec)
-        if one.options or one.name not in BUILTIN_NETWORKS or one.name in further
+        for network in attachments_of(spec)
+        if network.options or network.name not in BUILTIN_NETWORKS or network.name in further
     }
     return {"EndpointsConfig": ends} if ends else {}
 
@@ -234,7 +245,9 @@ def split_networks(body: JsonObject) -> tuple[dict[str, Json], JsonObject]:
     ends = object_at(body, "NetworkingConfig", "EndpointsConfig")
     others = {name: endpoint for name, endpoint in ends.items() if name != first}
     kept = {name: endpoint for name, endpoint in ends.items() if name == first}
-    return {**body, "NetworkingConfig": {"EndpointsConfig": kept}} if others else dict(body), others
+    if not others:
+        return dict(body), others
+    return {**body, "NetworkingConfig": {"EndpointsConfig": kept}}, others
 
 
 # --- Privileges, devices and GPUs
@@ -303,6 +316,7 @@ def places(spec: WorkloadSpec, engines: Iterable[EngineState], platforms: Collec
 
 
 def _fact(key: str, engine: EngineState) -> str | None:
+    """The engine's value for the key of a constraint; None if it has none."""
     if _is_engine_label(key):
         return dict(engine.labels).get(key[len(ENGINE_LABEL) :])
     facts = {
@@ -356,7 +370,10 @@ def _permanent_refusals(spec: WorkloadSpec, engines: Sequence[EngineState]) -> t
 
 
 def _swarm_only(spec: WorkloadSpec, engines: Sequence[EngineState]) -> Iterator[str]:
-    """A single engine satisfies any Spread. A request for GPUs replaces their generic resource."""
+    """One sentence for each field that needs a Swarm.
+
+    A single engine satisfies any Spread. A request for GPUs replaces their generic resource.
+    """
     generic = [kind for kind, _ in spec.resources.reserve_generic if not (spec.gpus and GPU in kind.lower())]
     has_nodes = len(engines) > 1 or any(e.kind is ClusterKind.CLASSIC for e in engines)
     used = {
@@ -421,7 +438,10 @@ def _is_known(key: str) -> bool:
 
 
 def _network_refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
-    """On a plain Engine, further networks are connected after the creation."""
+    """The refusal of several networks on a classic Swarm before Docker 25, or "".
+
+    On a plain Engine, further networks are connected after the creation.
+    """
     old = [e for e in engines if e.kind is ClusterKind.CLASSIC and fits(spec, e) and _api(e) < SEVERAL_NETWORKS_API]
     if len(spec.networks) < 2 or not old:
         return ""
@@ -584,7 +604,7 @@ def _labels(config: JsonObject) -> dict[str, Json]:
 
 
 def _live_variables(config: JsonObject) -> dict[str, Json]:
-    parts = (str(one).partition("=") for one in _list(config.get("Env")))
+    parts = (str(variable).partition("=") for variable in _list(config.get("Env")))
     return {name: value for name, _, value in parts}
 
 
@@ -593,6 +613,7 @@ def _check(config: JsonObject) -> dict[str, Json]:
 
 
 def _chosen(host: JsonObject) -> dict[str, Json]:
+    """The `_HOST_FIELDS` of a HostConfig, in a form that can be compared."""
     wanted = {name: host.get(name) for name in _HOST_FIELDS}
     wanted["Dns"] = list(map(normal_address, _list(host.get("Dns"))))
     if object_at(wanted["RestartPolicy"]).get("Name") in ("", "no"):

@@ -53,8 +53,10 @@ def target_of(kind: DataKind, file: FileRef) -> str:
 
 def render(spec: WorkloadSpec) -> list[JsonObject]:
     """The mounts of a stack's service. Each volume is mounted too, or `docker volume prune` would remove it."""
+    if not spec.stack:
+        return []
     mounts: dict[str, JsonObject] = {}
-    for kind, file in files_of(spec) if spec.stack else ():
+    for kind, file in files_of(spec):
         volume = volume_name(kind, file.source)
         mounts[target_of(kind, file)] = {
             "Type": "bind",

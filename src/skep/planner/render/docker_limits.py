@@ -50,6 +50,7 @@ def faults_on(kind: ClusterKind, spec: WorkloadSpec) -> Iterator[Fault]:
 
 
 def _always(spec: WorkloadSpec) -> Iterator[Fault]:
+    """The faults that every kind of cluster rejects."""
     if 0 < spec.resources.limit_nano_cpus < LIMIT_NANO_CPUS_MIN:
         yield Fault("must be at least 0.01: the kernel has no smaller limit", "Resources.Limits.Cpus")
     if 0 < spec.resources.limit_memory_bytes < MEMORY_MIN:
@@ -84,7 +85,7 @@ def _repository(image: str) -> str:
 
 
 def _mounts(mounts: Sequence[Mount]) -> Iterator[Fault]:
-    """The Engine compares normalised paths."""
+    """The faults of mount targets. The Engine compares normalised paths."""
     first: dict[str, int] = {}
     for index, mount in enumerate(mounts):
         target = posixpath.normpath(f"/{mount.target.lstrip('/')}")
@@ -109,7 +110,10 @@ def _is_long(text: str) -> bool:
 
 
 def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
-    """Node placeholders cannot be filled before the manager has chosen a node."""
+    """The faults of placeholders for the node on a classic Swarm.
+
+    Node placeholders cannot be filled before the manager has chosen a node.
+    """
     for path, text in templated_fields(spec):
         for name in sorted(asked_for(text) & OF_NODES):
             yield Fault(f"{{{{.{name}}}}} is not supported on a classic Swarm: its manager chooses the node", path)

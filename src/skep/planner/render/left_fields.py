@@ -40,8 +40,8 @@ def released_fields(
 ) -> frozenset[LeftField]:
     """The fields that a release sets even if they are left, because an `earlier` revision had other values."""
     changed: dict[LeftField, bool] = {
-        "replicas": any(one.count != spec.count for one in earlier),
-        "image": has_new_build or any(one.image != spec.image for one in earlier),
+        "replicas": any(revision.count != spec.count for revision in earlier),
+        "image": has_new_build or any(revision.image != spec.image for revision in earlier),
     }
     return frozenset(name for name, is_changed in changed.items() if is_changed)
 
@@ -58,8 +58,10 @@ def stopped_notice(spec: WorkloadSpec, live: JsonObject) -> tuple[str, str] | No
 def _count(live: JsonObject) -> int | None:
     """The replicas of a replicated service, or None in another mode."""
     mode = value_at(live, "Mode", "Replicated")
+    if mode is None:
+        return None
     count = value_at(mode, "Replicas")
-    return None if mode is None else count if isinstance(count, int) else 1
+    return count if isinstance(count, int) else 1
 
 
 def with_left(desired: JsonObject, live: JsonObject, fields: Collection[LeftField]) -> JsonObject:

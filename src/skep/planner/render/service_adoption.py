@@ -1,4 +1,4 @@
-"""Merges a workload's spec into an adopted Swarm service.
+"""Merges a workload's spec into an adopted Swarm service, which was created outside skep.
 
 A service can have many fields that specs lack, and dropping one would replace its tasks. Fields that the spec does not
 set therefore keep their values.
@@ -59,7 +59,9 @@ def is_adopted(labels: Mapping[str, str]) -> bool:
 
 def said(rendered: JsonObject, spec: WorkloadSpec) -> JsonObject:
     """The rendered spec, without update settings unless it sets Updating. The service may need to stop first."""
-    unset = () if spec.updating != Rolling() else ("UpdateConfig",) if spec.rollback else _PACE
+    unset: tuple[str, ...] = ()
+    if spec.updating == Rolling():
+        unset = ("UpdateConfig",) if spec.rollback else _PACE
     return {name: part for name, part in rendered.items() if name not in unset}
 
 
@@ -80,6 +82,7 @@ def over_adopted(live: JsonObject, said: JsonObject, sent: JsonObject) -> dict[s
 
 
 def _left_out(live: JsonObject, said: JsonObject) -> Iterator[tuple[str, bool]]:
+    """Each path that only the live service sets, and whether a spec could set it."""
     for section in _SECTIONS:
         yield from _unset_paths(live.get(section), said[section], section)
     yield from ((section, True) for section in _PACE if section in live and section not in said)
@@ -146,6 +149,7 @@ def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
 
 
 def _agrees(path: str, said: Json, there: Json) -> bool:
+    """Whether the spec's value of a field means the same as the live one."""
     name = path.rpartition(".")[2]
     if name not in _UNORDERED or not isinstance(said, list) or not isinstance(there, list):
         return not drift(said, there, path)

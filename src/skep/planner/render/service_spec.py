@@ -1,4 +1,8 @@
-"""Renders a workload as a Swarm service spec, and compares it with the live service."""
+"""Renders a workload as a Swarm service spec, and compares it with the live service.
+
+`render` builds the spec, `fingerprint` hashes it, and `labelled` prepares it for sending. `drift` and `changes` name
+the paths at which a live service differs.
+"""
 
 import copy
 import hashlib
@@ -76,7 +80,7 @@ FORMAT_LABEL = "skep.format"
 """The format that a service or container was written in; there was no such label before format 2."""
 
 FIRST_FORMAT = 1
-"""Fingerprints are always computed from this format."""
+"""The format of the first requests that skep wrote. Fingerprints are always computed from it."""
 
 FORMAT = 2
 """The current format. Existing services and containers keep theirs until the spec changes."""
@@ -94,6 +98,7 @@ RATIO_DIGITS = 6
 """Digits that survive the engine's 32-bit float. More would show up as drift."""
 
 
+# Reasons to update a service that are no paths. They appear among the paths of its drift.
 INTERRUPTED = "the rollout stopped because a node became unavailable"
 MOVED = "rescheduling used up the restart attempts"
 DOUBLED = "a replica has more than one running task"
@@ -141,8 +146,11 @@ def render(spec: WorkloadSpec, image: str, controller: str, names: Names, format
             ),
         },
         "Networks": [
-            {"Target": names.networks[one.name], **if_set(Aliases=list(one.aliases), DriverOpts=dict(one.options))}
-            for one in attachments_of(spec)
+            {
+                "Target": names.networks[network.name],
+                **if_set(Aliases=list(network.aliases), DriverOpts=dict(network.options)),
+            }
+            for network in attachments_of(spec)
         ],
     }
     if spec.restart != Restart():
@@ -180,7 +188,7 @@ def if_set(**fields: Json) -> dict[str, Json]:
 
 def attachments_of(spec: WorkloadSpec) -> list[NetworkAttachment]:
     """An attachment for each of the workload's networks, in order."""
-    given = {one.name: one for one in spec.attachments}
+    given = {network.name: network for network in spec.attachments}
     return [given.get(name) or NetworkAttachment(name) for name in spec.networks]
 
 
@@ -244,7 +252,10 @@ def _fits_nowhere(template: Json) -> bool:
     assert isinstance(template, Mapping) and isinstance(template["Placement"], Mapping)
     asked = template["Placement"]["Constraints"]
     assert isinstance(asked, list)
-    return any(constraint_parts(one)[1] == "==" and [*_swarm_constraints([one])] != [one] for one in asked)
+    return any(
+        constraint_parts(constraint)[1] == "==" and [*_swarm_constraints([constraint])] != [constraint]
+        for constraint in asked
+    )
 
 
 def update_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
@@ -279,7 +290,9 @@ def rollback_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]
     config = update_config(spec, format)
     if not (spec.updating.min_ready_s or spec.updating.delay_s):
         config.pop("Delay", None)
-    return config | ({"FailureAction": "pause"} if config["FailureAction"] == "rollback" else {})
+    if config["FailureAction"] == "rollback":
+        config["FailureAction"] = "pause"
+    return config
 
 
 def rolling_back(spec: WorkloadSpec) -> WorkloadSpec:
@@ -292,6 +305,7 @@ def rolling_back(spec: WorkloadSpec) -> WorkloadSpec:
 
 
 def _has_fixed_batches(updating: Rolling) -> bool:
+    """Whether the spec paces its rollout in Swarm's own terms, with Parallelism or Order."""
     return updating.parallelism is not None or updating.order is not None
 
 
@@ -371,8 +385,9 @@ def updating_of(spec: WorkloadSpec) -> Rolling:
     """
     if _has_fixed_batches(spec.updating):
         batch = 1 if spec.updating.parallelism is None else spec.updating.parallelism or "100%"
-        surge, unavailable = (batch, 0) if spec.updating.order == "start-first" else (0, batch)
-        return replace(spec.updating, max_surge=surge, max_unavailable=unavailable)
+        if spec.updating.order == "start-first":
+            return replace(spec.updating, max_surge=batch, max_unavailable=0)
+        return replace(spec.updating, max_surge=0, max_unavailable=batch)
     is_unasked = spec.updating.max_surge is None and bool(clash_of(spec))
     return replace(spec.updating, max_surge=0) if is_unasked else spec.updating
 
@@ -497,7 +512,10 @@ def _grace(grace_s: float, format: int) -> int:
 
 
 def _restart_policy(restart: Restart) -> JsonObject:
-    """Swarm counts the attempts itself. Unset fields use its defaults (W38)."""
+    """Translate Restart into Swarm's RestartPolicy.
+
+    Swarm counts the attempts itself. Unset fields use its defaults (W38).
+    """
     if restart.policy in ("never", "none"):
         return {"Condition": "none"}
     policy: dict[str, Json] = {
@@ -586,7 +604,9 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
         theirs = live if isinstance(live, Mapping) else {}
         inner = (drift(v, theirs.get(k), f"{path}.{k}" if path else k) for k, v in ours.items())
         found = tuple(p for paths in inner for p in paths)
-        return found or (() if isinstance(live, Mapping) or _all_empty(ours) else (path,))
+        if found or isinstance(live, Mapping) or _all_empty(ours):
+            return found
+        return (path,)
     if isinstance(ours, Sequence) and not isinstance(ours, str):
         return _list_drift(ours, live, path)
     is_same = ours == live or (path.endswith(".Nameservers") and normal_address(ours) == normal_address(live))
@@ -705,8 +725,9 @@ def merged_labels(live: Json, ours: Json) -> dict[str, Json]:
     """Merge our labels into the live ones, and remove those that only an earlier spec set."""
     theirs = dict(live) if isinstance(live, Mapping) else {}
     earlier = theirs.get(LABELS_LABEL)
-    for name in earlier.split(",") if isinstance(earlier, str) else ():
-        theirs.pop(name, None)
+    if isinstance(earlier, str):
+        for name in earlier.split(","):
+            theirs.pop(name, None)
     theirs.pop(LABELS_LABEL, None)
     theirs.pop(FIELDS_LABEL, None)
     assert isinstance(ours, Mapping)

@@ -39,7 +39,7 @@ def origin_of(spec: WorkloadSpec) -> StackOrigin:
 
 
 def mode_of(service: JsonObject) -> str:
-    """Replicated, Global, ReplicatedJob or GlobalJob."""
+    """The service's mode: Replicated, Global, ReplicatedJob or GlobalJob."""
     return next((mode for mode, value in object_at(service, "Mode").items() if value is not None), "Replicated")
 
 
@@ -97,9 +97,9 @@ def desired_spec(spec: WorkloadSpec, image: PinnedImage) -> JsonObject:
 def references(service: JsonObject) -> tuple[list[str], list[str], list[str]]:
     """The names of the secrets, configs and networks that a spec uses."""
     return (
-        [str(value_at(one, "SecretName")) for one in list_at(service, *_CONTAINER, "Secrets")],
-        [str(value_at(one, "ConfigName")) for one in list_at(service, *_CONTAINER, "Configs")],
-        [str(value_at(one, "Target")) for one in list_at(service, *_NETWORKS)],
+        [str(value_at(reference, "SecretName")) for reference in list_at(service, *_CONTAINER, "Secrets")],
+        [str(value_at(reference, "ConfigName")) for reference in list_at(service, *_CONTAINER, "Configs")],
+        [str(value_at(reference, "Target")) for reference in list_at(service, *_NETWORKS)],
     )
 
 
@@ -107,8 +107,10 @@ def with_ids(service: JsonObject, names: Names) -> JsonObject:
     """Add the IDs of secrets, configs and networks to a spec."""
     for kind, ids in (("Secret", names.secrets), ("Config", names.configs)):
         path = (*_CONTAINER, f"{kind}s")
-        if used := [object_at(one) for one in list_at(service, *path)]:
-            service = _with_value(service, path, [{**one, f"{kind}ID": ids[str(one[f"{kind}Name"])]} for one in used])
+        if used := [object_at(reference) for reference in list_at(service, *path)]:
+            service = _with_value(
+                service, path, [{**reference, f"{kind}ID": ids[str(reference[f"{kind}Name"])]} for reference in used]
+            )
     return _with_references(service, names.networks, names.configs)
 
 
@@ -134,6 +136,7 @@ def _with_references(service: JsonObject, networks: Mapping[str, str], configs: 
 
 
 def _with_value(document: JsonObject, path: Sequence[str], value: Json) -> JsonObject:
+    """A copy of the document with this value at the path."""
     first, *rest = path
     return {**document, first: _with_value(object_at(document, first), rest, value) if rest else value}
 
@@ -220,7 +223,8 @@ def differences(
     minor = api_version.partition(".")[2]
     ignored = _IGNORED | {name for name, since in _SINCE_API.items() if minor.isdecimal() and int(minor) < since}
     names = {id: name for name, id in networks.items() if id != name}
-    old, new = (_normalised(_comparable(spec, names), "", ignored) for spec in (live, desired))
+    old = _normalised(_comparable(live, names), "", ignored)
+    new = _normalised(_comparable(desired, names), "", ignored)
     return tuple(_differences(old, new, ()))
 
 
@@ -281,10 +285,11 @@ def _text(value: Json) -> str:
 
 def update_spec(live: JsonObject, desired: JsonObject, changed: Sequence[Difference], *, force: bool) -> JsonObject:
     """The spec that updates `live` and replaces no task needlessly. `force` replaces all of them."""
-    if force or any(one.replaces_tasks for one in changed):
-        return _with_value(desired, _FORCE_UPDATE, number_at(live, *_FORCE_UPDATE) + force)
+    if force or any(difference.replaces_tasks for difference in changed):
+        counter = number_at(live, *_FORCE_UPDATE)
+        return _with_value(desired, _FORCE_UPDATE, counter + 1 if force else counter)
     kept = {**desired, "TaskTemplate": live["TaskTemplate"], "EndpointSpec": live.get("EndpointSpec")}
-    is_moved = any(one.is_placement for one in changed)
+    is_moved = any(difference.is_placement for difference in changed)
     return _with_value(kept, _PLACEMENT, object_at(desired, *_PLACEMENT)) if is_moved else kept
 
 
@@ -322,20 +327,25 @@ def service_change(
     current = without_pins(returned(live.spec, nodes_left(live.spec)))
     desired = desired_spec(spec, image or running_image(current, body) or PinnedImage(image_of(body)))
     changed = differences(current, with_left(desired, current, left), networks, api_version)
-    old, new = ({*map(str, list_at(one, *_PLACEMENT, "Constraints"))} for one in (current, desired))
+    old = set(map(str, list_at(current, *_PLACEMENT, "Constraints")))
+    new = set(map(str, list_at(desired, *_PLACEMENT, "Constraints")))
     moves = any(nodes is None or not all(holds(constraint, node) for node in nodes) for constraint in new - old)
     return ServiceChange(
         fields=field_views(changed),
-        restarts=moves or any(one.replaces_tasks or is_job(desired) for one in changed),
+        restarts=moves or any(difference.replaces_tasks or is_job(desired) for difference in changed),
         recreates=mode_of(current) != mode_of(desired),
-        is_placed_anew=any(one.is_placement for one in changed),
+        is_placed_anew=any(difference.is_placement for difference in changed),
     )
 
 
 def significant(changed: Sequence[Difference]) -> Sequence[Difference]:
     """The differences to show: a new image implies its label and its platforms."""
-    implied = (f"Labels.{IMAGE_LABEL}", "Placement.Platforms") if any(one.name == "Image" for one in changed) else ()
-    return [one for one in changed if one.name not in implied]
+    implied = (
+        (f"Labels.{IMAGE_LABEL}", "Placement.Platforms")
+        if any(difference.name == "Image" for difference in changed)
+        else ()
+    )
+    return [difference for difference in changed if difference.name not in implied]
 
 
 def field_views(changed: Sequence[Difference]) -> tuple[FieldView, ...]:
@@ -343,8 +353,12 @@ def field_views(changed: Sequence[Difference]) -> tuple[FieldView, ...]:
     return tuple(map(_field_view, significant(changed)))
 
 
-def _field_view(one: Difference) -> FieldView:
-    change = "added" if one.old is None else "removed" if one.new is None else "changed"
-    if one.name.startswith("Env."):
-        return FieldView(one.name, change, secret=True)
-    return FieldView(one.name, change, _text(one.old), _text(one.new))
+def _field_view(difference: Difference) -> FieldView:
+    change = "changed"
+    if difference.old is None:
+        change = "added"
+    elif difference.new is None:
+        change = "removed"
+    if difference.name.startswith("Env."):
+        return FieldView(difference.name, change, secret=True)
+    return FieldView(difference.name, change, _text(difference.old), _text(difference.new))
