@@ -13,7 +13,7 @@ _MANAGERS = ("skep.", "swarm.", "com.docker.", "ofelia.", "docker-volume-backup.
 """Prefixes of the labels by which a proxy sends traffic to a service, or a tool starts, updates or prunes it."""
 
 _NO_CHECK: Json = {"Test": ["NONE"]}
-"""A server's health check would kill any other program."""
+"""Turns the health check off. A server's health check would kill any other program."""
 
 
 def service_job(service: JsonObject, spec: WorkloadSpec, stored: StoredRun, controller: str) -> JsonObject:
@@ -61,7 +61,8 @@ def _as_job(
     if not stored.command:
         return job
     job = _without(job, "Hostname", arguments)  # a host name is also a name in Docker's DNS
-    return {**job, entrypoint if spec.command and not kept_entrypoint(spec) else arguments: list(stored.command)}
+    field = entrypoint if spec.command and not kept_entrypoint(spec) else arguments
+    return {**job, field: list(stored.command)}
 
 
 def kept_entrypoint(spec: WorkloadSpec) -> Sequence[str]:
@@ -70,6 +71,7 @@ def kept_entrypoint(spec: WorkloadSpec) -> Sequence[str]:
 
 
 def _labels(labels: JsonObject, name: str, controller: str) -> JsonObject:
+    """The labels of a job: the workload's, without those that proxies and other tools act on."""
     kept = {key: value for key, value in labels.items() if not key.lower().startswith(_PROXIES + _MANAGERS)}
     return {**kept, RUN_LABEL: name, CONTROLLER_LABEL: controller}
 

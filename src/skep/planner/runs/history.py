@@ -24,7 +24,7 @@ READING_S = 60.0
 """A run that a user has started is kept at least this long, so that its result and output can be read."""
 
 ACTIVE_MAX = 50
-"""Active runs of one workload. They share one document in the store."""
+"""The most active runs of one workload. They share one document in the store."""
 
 PROGRAM_MAX = 100
 
@@ -32,8 +32,10 @@ PROGRAM_MAX = 100
 
 
 def name_of(workload: str, at_s: float, number: int = 0) -> str:
-    """`report-20260102-023000` for a due time, in UTC. A run that a user starts also has a `number`."""
-    suffix = f"-{datetime.fromtimestamp(at_s, UTC):%Y%m%d-%H%M%S}{f'-{number}' if number else ''}"
+    """The name of a run: `report-20260102-023000` for a due time, in UTC. A user's run also has a `number`."""
+    suffix = f"-{datetime.fromtimestamp(at_s, UTC):%Y%m%d-%H%M%S}"
+    if number:
+        suffix += f"-{number}"
     if len(workload + suffix) <= NAME_MAX:
         return workload + suffix
     suffix = f"-{hashlib.sha256(workload.encode()).hexdigest()[:8]}{suffix}"
@@ -64,7 +66,10 @@ def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: fl
 
 
 def _program(word: str) -> str:
-    """A user may have quoted the whole command as one word. Only its start is kept, since the rest may be secret."""
+    """The name of the program in the first word of a user's command.
+
+    A user may have quoted the whole command as one word. Only its start is kept, since the rest may be secret.
+    """
     return re.split(r"[\s=]", word, maxsplit=1)[0][:PROGRAM_MAX] or '""'
 
 
@@ -83,7 +88,7 @@ def with_run(runs: StoredRuns, new: StoredRun) -> StoredRuns:
 
 def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
     """Move the times after `to_s` back to it. Runs that have ended in the future would outlast all later ones."""
-    moved = (replace(one, run=replace(one.run, ended_s=min(one.run.ended_s, to_s))) for one in runs.runs)
+    moved = (replace(stored, run=replace(stored.run, ended_s=min(stored.run.ended_s, to_s))) for stored in runs.runs)
     last_due_s = min(runs.last_due_s, to_s)
     suspended_s = min(runs.suspended_s, to_s)
     return replace(runs, runs=tuple(moved), last_due_s=last_due_s, suspended_s=suspended_s)
@@ -91,7 +96,7 @@ def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
 
 def crowding(runs: StoredRuns) -> str:
     """Why the workload can have no further run, or ""."""
-    is_full = sum(one.run.state.is_active for one in runs.runs) >= ACTIVE_MAX
+    is_full = sum(stored.run.state.is_active for stored in runs.runs) >= ACTIVE_MAX
     return f"{ACTIVE_MAX} runs of {runs.workload} are active, which is the limit" if is_full else ""
 
 
@@ -109,11 +114,13 @@ def surplus(runs: StoredRuns) -> dict[str, float]:
     """The runs that are not kept, each with the wall time from which it may be removed."""
     seen: Counter[tuple[bool, RunState]] = Counter()
     found = {}
-    for one in sorted((one for one in runs.runs if not one.run.state.is_active), key=lambda one: -one.run.result_s):
-        run = one.run
-        kind = (bool(one.run.program), one.run.state)
+    for stored in sorted(
+        (stored for stored in runs.runs if not stored.run.state.is_active), key=lambda stored: -stored.run.result_s
+    ):
+        run = stored.run
+        kind = (bool(stored.run.program), stored.run.state)
         seen[kind] += 1
-        if seen[kind] > KEPT[run.state] and not claimed_volumes(one):
+        if seen[kind] > KEPT[run.state] and not claimed_volumes(stored):
             found[run.name] = 0.0 if run.due_s else run.ended_s + READING_S
     return found
 
@@ -136,15 +143,18 @@ def claimed_volumes(stored: StoredRun) -> tuple[str, ...]:
 def earlier_writers(new: StoredRun, others: Iterable[StoredRun]) -> Iterator[str]:
     """The runs that keep this one from its volumes."""
     run = new.run
-    for one in (one for one in others if one.run.name != run.name and _are_rivals(new, one)):
-        is_earlier = one.stage is not Stage.NEW or (one.run.created_s, one.run.name) < (run.created_s, run.name)
-        is_near = not (run.cluster and one.run.cluster) or run.cluster == one.run.cluster
-        if is_earlier and is_near and set(new.volumes).intersection(claimed_volumes(one)):
-            yield f"run {one.run.name}"
+    for other in (other for other in others if other.run.name != run.name and _are_rivals(new, other)):
+        is_earlier = other.stage is not Stage.NEW or (other.run.created_s, other.run.name) < (run.created_s, run.name)
+        is_near = not (run.cluster and other.run.cluster) or run.cluster == other.run.cluster
+        if is_earlier and is_near and set(new.volumes).intersection(claimed_volumes(other)):
+            yield f"run {other.run.name}"
 
 
 def _are_rivals(new: StoredRun, other: StoredRun) -> bool:
-    """A file may give a volume to several jobs, and a schedule decides about its own overlaps."""
+    """Whether two runs must not write a volume at the same time.
+
+    A file may give a volume to several jobs, and a schedule decides about its own overlaps.
+    """
     if new.run.program or other.run.program:
         return True
     return new.run.workload == other.run.workload and (not new.run.due_s or other.verdict is not None)
@@ -163,8 +173,8 @@ def sharing_refusal(new: StoredRun, writers: Collection[str]) -> str:
 
 def awaited_run(spec: WorkloadSpec, runs: Iterable[StoredRun]) -> str:
     """Why the workload must not start yet, or "". A file may give a volume to a job and to another service."""
-    for one in runs:
-        is_rival = bool(one.run.program) or one.run.workload == spec.name
-        if is_rival and (both := sorted(writer_of(spec).sources.intersection(claimed_volumes(one)))):
-            return f"waiting until run {one.run.name} has ended, because it writes to volume {listing(both)}"
+    for stored in runs:
+        is_rival = bool(stored.run.program) or stored.run.workload == spec.name
+        if is_rival and (both := sorted(writer_of(spec).sources.intersection(claimed_volumes(stored)))):
+            return f"waiting until run {stored.run.name} has ended, because it writes to volume {listing(both)}"
     return ""

@@ -1,4 +1,7 @@
-"""Reads the state of a job from its tasks or containers, and decides when its run has ended."""
+"""Reads the state of a job from its tasks or containers, and decides when its run has ended.
+
+A *part* is one task or container of the job. A *verdict* is the outcome of a part or of the run.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -43,7 +46,7 @@ def false_starts(service: Service, tasks: Sequence[Task]) -> list[Task]:
 
 
 def task_parts(tasks: Sequence[Task], nodes: Sequence[Node]) -> list[JobPart]:
-    """The parts of a service. The tasks of its sealed spec are none."""
+    """The parts of a job's service. The tasks of its final spec, from `copies.sealed`, are left out."""
     by_id = {node.id: node for node in nodes}
     own = sorted((task for task in tasks if task.run), key=lambda task: (task.slot, task.node_id, task.created_s))
     return [_task_part(task, by_id.get(task.node_id)) for task in own]
@@ -67,7 +70,10 @@ def _task_part(task: Task, node: Node | None) -> JobPart:
 
 
 def _task_end(task: Task, node: Node | None, name: str) -> Verdict | None:
-    """Swarm shows a task as running for as long as its node is down."""
+    """The verdict on a task; None while it has not ended.
+
+    Swarm shows a task as running for as long as its node is down.
+    """
     if task.state == "complete":
         return SUCCESS
     if task.state == "failed" and (code := exit_code(task.error)) is not None:
@@ -132,10 +138,13 @@ def observed(stored: StoredRun, parts: Sequence[JobPart] | None, now_s: float) -
     stored = replace(stored, run=_updated(stored.run, parts or (), now_s), verdict=verdict)
     if parts and all(part.end and not part.may_run for part in parts) and verdict:
         stored = replace(stored, volumes=())  # so that the next command may follow at once
-    return ended(stored, now_s, parts or ()) if verdict and not is_stopping(parts or ()) else stored
+    if verdict and not is_stopping(parts or ()):
+        return ended(stored, now_s, parts or ())
+    return stored
 
 
 def _updated(run: Run, parts: Sequence[JobPart], now_s: float) -> Run:
+    """The run with the nodes, image and start time of its parts."""
     nodes = ", ".join(dict.fromkeys(part.node_name for part in parts if part.node_name))
     run = replace(run, node=nodes or run.node, image=parts[0].image if parts else run.image, message=_waits(parts))
     if run.state is RunState.STARTING and any(part.has_started for part in parts):
@@ -155,7 +164,10 @@ def _waits(parts: Sequence[JobPart]) -> str:
 
 
 def _verdict(stored: StoredRun, parts: Sequence[JobPart] | None, now_s: float) -> Verdict | None:
-    """All containers run to their end, even if one has failed. A result counts also if it is seen too late."""
+    """The verdict on a run; None while it goes on.
+
+    All containers run to their end, even if one has failed. A result counts also if it is seen too late.
+    """
     run = stored.run
     if parts is None or (run.state is RunState.RUNNING and len(parts) < max(1, stored.replicas)):
         return failure(RunFailure.INTERRUPTED, "its job was removed outside skep, or with its node")
@@ -163,16 +175,18 @@ def _verdict(stored: StoredRun, parts: Sequence[JobPart] | None, now_s: float) -
     if len(parts) >= max(1, stored.replicas) and all(part.end for part in parts):
         return failed or SUCCESS
     is_waiting = not parts or not all(part.is_placed for part in parts)
-    patience_s = min(START_S, stored.timeout_s)
-    if is_waiting and now_s >= run.deadline_s - stored.timeout_s + patience_s:
+    start_timeout_s = min(START_S, stored.timeout_s)
+    job_created_s = run.deadline_s - stored.timeout_s
+    if is_waiting and now_s >= job_created_s + start_timeout_s:
         why = f": {_waits(parts)}" if _waits(parts) else ""
-        return failure(RunFailure.NOT_STARTED, f"no node took it within {duration_text(patience_s)}{why}")
+        return failure(RunFailure.NOT_STARTED, f"no node took it within {duration_text(start_timeout_s)}{why}")
     if now_s >= run.deadline_s:
         return failed or failure(RunFailure.TIMED_OUT, f"did not end within {duration_text(stored.timeout_s)}")
     return None
 
 
 def _of_node(part: JobPart, parts: int) -> Verdict | None:
+    """The verdict on a part. If the job has several `parts`, a failed exit names its node."""
     is_unnamed = parts > 1 and part.end is not None and part.end.failure is RunFailure.EXITED
     return replace(part.end, message=f"{part.end.message} on {part.node_name}") if part.end and is_unnamed else part.end
 

@@ -1,4 +1,7 @@
-"""What events, problems and viewers are told about runs. A user's command may hold secrets, so none of them has it."""
+"""Words the events and problems of runs, and hides from viewers what they must not see.
+
+A user's command may hold secrets, so none of these texts has it.
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -36,7 +39,8 @@ def end_event(run: Run) -> tuple[str, str]:
     others = f" with {run.count - 1} before it" if run.count > 1 else ""
     node = f" on {run.node}" if run.node else ""
     took = f" after {duration_text(round(run.ended_s - run.started_s, 1))}" if run.started_s else ""
-    message = f"run {run.name} {verb}{others}{node}{took}{f': {run.message}' if run.message else ''}"
+    detail = f": {run.message}" if run.message else ""
+    message = f"run {run.name} {verb}{others}{node}{took}{detail}"
     return "CommandEnded" if run.program else f"Run{run.state.capitalize()}", message
 
 
@@ -50,7 +54,10 @@ def run_problem(runs: Iterable[Run]) -> ProblemView | None:
 
 
 def job_overdue_s(history: RunHistory, start: ScheduleStart) -> float:
-    """A job may take longer than its interval, unless its runs are being replaced before they end."""
+    """The wall time at which a scheduled job is overdue, unless a run succeeds.
+
+    A job may take longer than its interval, unless its runs are being replaced before they end.
+    """
     good = _last_success(history)
     runs = history.of_job
     since_s = max(start.since_s, history.suspended_s, good.ended_s if good else 0.0)
@@ -79,7 +86,10 @@ def _last_success(history: RunHistory) -> Run | None:
 
 
 def _problem(name: str, cluster: str, reason: str, cause: str, since_s: float) -> ProblemView:
-    """Both reasons share an ID, so that an overdue job is not resolved when its run fails."""
+    """The problem of a scheduled workload that has failed or is overdue.
+
+    Both reasons share an ID, so that an overdue job is not resolved when its run fails.
+    """
     return ProblemView(
         id=f"{Key(Kind.WORKLOAD, name)}/RunFailed",
         attention=Attention.NEEDS_YOU,

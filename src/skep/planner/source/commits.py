@@ -1,4 +1,7 @@
-"""Turns a commit into work for each stack. `progress.py` follows that work."""
+"""Turns a commit into work for each stack. `progress.py` follows that work.
+
+A stack's *mark* identifies its content. The *heirs* of a removed stack are new ones that may be its successors.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -19,7 +22,7 @@ from skep.planner.source.progress import (
 )
 
 _BEGUN = (SyncState.WAITING, SyncState.DEPLOYING)
-"""Without `pending`, which each commit makes of a stack that was refused long ago."""
+"""The states of a deploy that has begun. `pending` is none: each commit gives it to stacks refused long ago."""
 
 
 def refused(record: SourceRecord, error: CommitRefusedError) -> SourceRecord:
@@ -43,6 +46,7 @@ def accepted(
 
 
 def _at(record: SourceRecord, commit: CommitInfo) -> SourceRecord:
+    """The record at this commit. The previous one joins the earlier commits."""
     known = (record.commit.id, *record.earlier) if record.commit else ()
     return replace(
         record, commit=commit, earlier=tuple(id for id in known if id != commit.id)[:EARLIER_MAX], retries=False
@@ -84,7 +88,10 @@ def assigned(syncs: Syncs, commit: Commit, states: StackStates, *, prune: bool, 
 
 
 def _declared(old: StackSync, new: StackSync, stack: StackState, retries: bool) -> StackSync:
-    """Content that has failed is deployed again only on request, even if a later commit still has it."""
+    """The sync of a stack that the commit has. `old` stays if its content is unchanged.
+
+    Content that has failed is deployed again only on request, even if a later commit still has it.
+    """
     deploys = stack.verdict(new.mark).deploys
     if old.mark == new.mark:
         is_replaced = old.state is SyncState.BY_HAND and stack.exists
@@ -96,6 +103,7 @@ def _declared(old: StackSync, new: StackSync, stack: StackState, retries: bool) 
 
 
 def _removed(sync: StackSync, prune: bool, retries: bool) -> StackSync:
+    """The sync of a stack that the commit no longer has."""
     if not prune:
         detail = "no longer in the source, and stays because prune is off"
         return moved(replace(sync, heirs=()), SyncState.ORPHANED, detail)
@@ -104,7 +112,10 @@ def _removed(sync: StackSync, prune: bool, retries: bool) -> StackSync:
 
 
 def _with_heirs(removed: StackSync, syncs: Syncs, commit: CommitInfo) -> StackSync:
-    """A new stack may be a renamed one, so the old one serves until that has succeeded, also over later commits."""
+    """The sync of a removed stack, with the new stacks that its removal waits for.
+
+    A new stack may be a renamed one, so the old one serves until that has succeeded, also over later commits.
+    """
     unfinished = {name: sync for name, sync in syncs.items() if sync.state in (BUSY - GONE) | {SyncState.FAILED}}
     heirs = tuple(
         name

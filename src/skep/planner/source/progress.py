@@ -1,4 +1,8 @@
-"""Follows each stack from its commit to the end of its deploy, and notices later changes by hand."""
+"""Follows each stack from its commit to the end of its deploy, and notices later changes by hand.
+
+A `StackSync` is the stored progress of one stack, and a `StackState` is that stack as the server has it now. A *mark*
+identifies a stack's content, and a *maker* is the stack that declares a network, config or secret.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -13,10 +17,10 @@ from skep.model.urls import ANSWER_S
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 
 DETAIL_MAX = 1000
-"""Characters of a stack's stored errors. A plan has all of them."""
+"""The most characters of a stack's stored errors. A plan has all of them."""
 
 REMOVAL_S = 300.0
-"""A longer removal needs a user. It waits without end for a network that another stack uses."""
+"""A removal that takes longer needs a user. It waits without end for a network that another stack uses."""
 
 _DOUBTS = {
     Verdict.INCOMPLETE: "parts of it are missing from the Swarm",
@@ -58,7 +62,7 @@ class StackState:
         return self.generation > 0
 
     def verdict(self, mark: str) -> Verdict:
-        """A rollback by skep is no change by hand."""
+        """Compare the stack with the content that has this mark. A rollback by skep is no change by hand."""
         verdict = judge(mark, self.delivery, self.reasons)
         return Verdict.UNCONFIRMED if self.undone and verdict is not Verdict.CHANGED else verdict
 
@@ -151,18 +155,19 @@ def followed(syncs: Syncs, states: StackStates, now_s: float) -> Syncs:
     """Catch up with the stacks on the server. One that the commit lacks is forgotten once a user deploys it anew."""
     seen = {name: states.get(name, ABSENT) for name in syncs}
     is_rolling = any(sync.state is SyncState.DEPLOYING and not seen[name].is_rolled_out for name, sync in syncs.items())
-    after = {
-        name: _leaving(sync, seen[name], now_s)
-        if sync.state in GONE
-        else _followed(sync, seen[name], now_s, is_rolling)
-        for name, sync in syncs.items()
-        if sync.state not in GONE or (sync.uid == seen[name].uid and seen[name].changed_in <= sync.generation)
-    }
+    after = {}
+    for name, sync in syncs.items():
+        stack = seen[name]
+        if sync.state not in GONE:
+            after[name] = _followed(sync, stack, now_s, is_rolling)
+        elif sync.uid == stack.uid and stack.changed_in <= sync.generation:
+            after[name] = _leaving(sync, stack, now_s)
     done = (name for name in syncs if name not in after or after[name].state is SyncState.SYNCED)
     return reconsidered(after) if any(syncs[name].state in BUSY | GONE for name in done) else after
 
 
 def _followed(sync: StackSync, stack: StackState, now_s: float, is_rolling: bool) -> StackSync:
+    """The sync of a stack that the commit has, after a look at the stack. `is_rolling`: any stack is rolling out."""
     verdict = stack.verdict(sync.mark)
     sync = replace(sync, undone=sync.undone if stack.undone else "")
     if not sync.is_sent:
@@ -185,6 +190,7 @@ def _followed(sync: StackSync, stack: StackState, now_s: float, is_rolling: bool
 
 
 def _leaving(sync: StackSync, stack: StackState, now_s: float) -> StackSync:
+    """The sync of a stack that the commit lacks. It is held if its removal takes too long."""
     if stack.exists or sync.state is not SyncState.REMOVING:
         return sync
     sync = replace(sync, since_s=sync.since_s or now_s, heirs=())
@@ -193,7 +199,7 @@ def _leaving(sync: StackSync, stack: StackState, now_s: float) -> StackSync:
 
 
 def _by_hand(sync: StackSync, stack: StackState, *, has_succeeded: bool) -> StackSync:
-    """A change by hand stays, but does not turn the commit into a success."""
+    """The sync of a stack that was changed by hand. The change stays, but does not turn the commit into a success."""
     change = f" ({stack.delivery.replaced})" if stack.delivery and stack.delivery.replaced else ""
     detail = f"{'changed' if stack.exists else 'removed'} by hand{change}"
     sync = replace(sync, is_by_hand=True)
@@ -203,7 +209,10 @@ def _by_hand(sync: StackSync, stack: StackState, *, has_succeeded: bool) -> Stac
 
 
 def _rolled_back(sync: StackSync, stack: StackState) -> StackSync:
-    """The failure is final once the rollback has ended, because only then do the services match each other."""
+    """The sync of a stack whose deploy skep is rolling back, or has rolled back.
+
+    The failure is final once the rollback has ended, because only then do the services match each other.
+    """
     sync = replace(sync, undone=sync.commit.id)
     if stack.failure:
         return moved(sync, SyncState.FAILED, f"{stack.undone}. After the rollback: {stack.failure}")
@@ -213,7 +222,10 @@ def _rolled_back(sync: StackSync, stack: StackState) -> StackSync:
 
 
 def _awaited(sync: StackSync, stack: StackState, now_s: float, is_rolling: bool) -> StackSync:
-    """The time for the URLs starts after all rollouts, since one of them may be the proxy's."""
+    """The sync of a stack whose deploy is unconfirmed: it waits for the rollout, and then for the URLs.
+
+    The time for the URLs starts after all rollouts, since one of them may be the proxy's.
+    """
     if stack.failure:
         return moved(sync, SyncState.FAILED, stack.failure)
     if not stack.is_rolled_out:

@@ -31,7 +31,7 @@ _ADVICE = {
 
 
 def title(commit: CommitInfo) -> str:
-    """`commit 1a2b3c4d: Its subject`."""
+    """Name a commit: `commit 1a2b3c4d: Its subject`."""
     return ": ".join(filter(None, (_short(commit.id), commit.subject)))
 
 
@@ -57,6 +57,7 @@ def state_of(record: SourceRecord) -> tuple[SourceState, str]:
 
 
 def _result(record: SourceRecord) -> tuple[SourceState, str]:
+    """The state of the newest commit, whatever the pauses and outages."""
     if record.refusal or record.held:
         return SourceState.FAILED, record.refusal or hold_text(record.held)
     if busy := [name for name, sync in record.stacks.items() if sync.state in BUSY]:
@@ -67,7 +68,7 @@ def _result(record: SourceRecord) -> tuple[SourceState, str]:
 
 
 def events(before: SourceRecord, after: SourceRecord) -> Iterator[EventText]:
-    """A new commit, and its success. Failures and pauses have the events of their problems."""
+    """The events of a new commit, and of its success. Failures and pauses have the events of their problems."""
     if after.commit is None:
         return
     if is_new := after.commit != before.commit:
@@ -80,14 +81,18 @@ def events(before: SourceRecord, after: SourceRecord) -> Iterator[EventText]:
 
 
 def problems(site: str, record: SourceRecord, now_s: float) -> Iterator[ProblemView]:
-    """A failed deploy that was not rolled back has the problems of its stack, and none here."""
+    """The problems of the source, of its failed commits, and of its stacks.
+
+    A failed deploy that was not rolled back has the problems of its stack, and none here.
+    """
     yield from _own_problems(site, record, now_s)
     syncs = record.stacks.values()
     failed = {sync.commit.id for sync in syncs if is_refused(sync)} | {sync.undone for sync in syncs if sync.undone}
     yield from (_failure(site, record, commit) for commit in sorted(failed))
     is_active = not (record.paused or record.refusal or record.held)
     for name, sync in record.stacks.items():
-        if (problem := _stack_problem(site, name, sync)) and (is_active or sync.state is not SyncState.WAITING):
+        problem = _stack_problem(site, name, sync)
+        if problem and (is_active or sync.state is not SyncState.WAITING):
             yield replace(problem, id=f"{problem.id}/{name}")
 
 
@@ -136,6 +141,7 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
 
 
 def _failure(site: str, record: SourceRecord, commit: str) -> ProblemView:
+    """One problem for all stacks in which a commit was refused or rolled back."""
     errors = {
         name: sync.detail if sync.commit.id == commit else "rolled back"
         for name, sync in record.stacks.items()

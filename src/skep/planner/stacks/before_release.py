@@ -1,4 +1,7 @@
-"""Decides whether a deploy backs its stack up first, and what a rollback says about the data."""
+"""Decides whether a deploy backs its stack up first, and what a rollback says about the data.
+
+A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
+"""
 
 import hashlib
 from collections.abc import Mapping, Sequence

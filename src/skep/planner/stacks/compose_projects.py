@@ -14,7 +14,10 @@ from skep.planner.render.stack_service import origin_of
 PROJECT_LABEL = "com.docker.compose.project"
 _SERVICE_LABEL = "com.docker.compose.service"
 _CONFIG_LABEL = "com.docker.compose.config-hash"
-"""Compose writes the other two labels into the images that it builds, from which any container inherits them."""
+"""Marks a container that Compose has created.
+
+Compose writes the other two labels into the images that it builds, from which any container inherits them.
+"""
 
 
 def stop_advice(project: str) -> str:
@@ -25,9 +28,11 @@ def stop_advice(project: str) -> str:
 def faults(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[Fault]:
     """A fault for each Compose project that still runs one of the `new` services."""
     twins = _twins(new, containers)
-    for project in sorted({one.labels[PROJECT_LABEL] for one in twins if life_of(one) is Life.RUNNING}):
-        own = [one for one in twins if one.labels[PROJECT_LABEL] == project]
-        names = ", ".join(one.name for one in own if life_of(one) is Life.RUNNING)
+    for project in sorted(
+        {container.labels[PROJECT_LABEL] for container in twins if life_of(container) is Life.RUNNING}
+    ):
+        own = [container for container in twins if container.labels[PROJECT_LABEL] == project]
+        names = ", ".join(container.name for container in own if life_of(container) is Life.RUNNING)
         problem = f"the stack would run beside Compose project {project} ({names}), which skep cannot adopt"
         yield Fault(". ".join([problem, stop_advice(project), *_left_behind(new, own)]))
 
@@ -35,29 +40,36 @@ def faults(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iter
 def notes(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[str]:
     """Warn about stopped containers of Compose. One with a restart policy may start again with the engine."""
     twins = _twins(new, containers)
-    for project in sorted({one.labels[PROJECT_LABEL] for one in twins}):
-        own = [one for one in twins if one.labels[PROJECT_LABEL] == project]
-        problem = (
-            f"Compose project {project} still has {', '.join(one.name for one in own)}, which must not start again"
-        )
+    for project in sorted({container.labels[PROJECT_LABEL] for container in twins}):
+        own = [container for container in twins if container.labels[PROJECT_LABEL] == project]
+        names = ", ".join(container.name for container in own)
+        problem = f"Compose project {project} still has {names}, which must not start again"
         yield ". ".join([problem, f"Remove it with `docker compose -p {project} down`", *_left_behind(new, own)])
 
 
 def _twins(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> list[Container]:
-    composed = (one for one in containers if {PROJECT_LABEL, _CONFIG_LABEL} <= one.labels.keys())
-    found = (one for one in composed if WORKLOAD_LABEL not in one.labels and any(_is_twin(one, spec) for spec in new))
-    return sorted(found, key=lambda one: one.name)
+    """The containers of Compose that correspond to one of the `new` services, by name."""
+    composed = (container for container in containers if {PROJECT_LABEL, _CONFIG_LABEL} <= container.labels.keys())
+    found = (
+        container
+        for container in composed
+        if WORKLOAD_LABEL not in container.labels and any(_is_twin(container, spec) for spec in new)
+    )
+    return sorted(found, key=lambda container: container.name)
 
 
 def _is_twin(container: Container, spec: WorkloadSpec) -> bool:
-    """The same service of the same project, or one with the same name or image that has the same volume."""
+    """Whether a container of Compose corresponds to a service.
+
+    It is the same service of the same project, or one with the same name or image that has the same volume.
+    """
     origin = origin_of(spec)
     labels = container.labels
     if (labels[PROJECT_LABEL], labels.get(_SERVICE_LABEL)) == (origin.stack, origin.service):
         return True
-    written = {(one.source, one.target.rstrip("/")) for one in spec.mounts if not one.read_only}
+    written = {(mount.source, mount.target.rstrip("/")) for mount in spec.mounts if not mount.read_only}
     is_alike = labels.get(_SERVICE_LABEL) == origin.service or _repository(container.image) == _repository(spec.image)
-    return is_alike and any((one.name, one.target) in written for one in container.volumes)
+    return is_alike and any((mount.name, mount.target) in written for mount in container.volumes)
 
 
 def _repository(image: str) -> str:
@@ -65,6 +77,7 @@ def _repository(image: str) -> str:
 
 
 def _left_behind(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[str]:
+    """Warn of the containers' anonymous volumes that no new service mounts."""
     mounted = {mount.source for spec in new for mount in spec.mounts}
     volumes = [
         f"{volume.name} ({volume.target} of {container.name})"

@@ -1,4 +1,8 @@
-"""Decides which stacks of an installation's folder are deployed, and in which order."""
+"""Decides which stacks of an installation's folder are deployed, and in which order.
+
+A *delivery* is the last deploy of a stack from the folder, and its *mark* identifies the content. A *maker* is the
+stack that declares a network, config or secret which others use.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import Enum, auto
@@ -52,6 +56,7 @@ def needs_of(stacks: Sequence[StackSpec]) -> dict[str, set[str]]:
         stack.name: {stack.name, *(makers[ref] for ref in external(stack.contents) if ref in makers)}
         for stack in stacks
     }
+    # The transitive closure, by Warshall's algorithm.
     for between, further in needs.items():
         for needed in needs.values():
             if between in needed:

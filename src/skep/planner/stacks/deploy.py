@@ -127,7 +127,7 @@ OPEN = Gated()
 
 @dataclass(frozen=True, slots=True)
 class StackFacts:
-    """The inputs of a plan. All times are wall times.
+    """The inputs of a stack's plan. All times are wall times.
 
     stopped: the stack is stopped as a whole.
     succeeded: all services of this generation were ready once.
@@ -160,7 +160,7 @@ class StackFacts:
     @property
     def awaits_start(self) -> bool:
         """Whether the deploy can succeed only after a start. Until then, it is not rolled back either."""
-        return not self.succeeded and any(one.declared and one.is_untried for one in self.services)
+        return not self.succeeded and any(service.declared and service.is_untried for service in self.services)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +199,8 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     waits = {s.name: _awaited(facts, s, states) for s in facts.services if states[s.name].state is ServiceState.WAITING}
     states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
     plan = StackPlan(states, ready=ready, failure=failure)
-    if not (hold or failure or (facts.paused and not facts.removed)):
+    is_paused = facts.paused and not facts.removed
+    if not (hold or failure or is_paused):
         leaving = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
         plan = replace(
             plan,
@@ -214,6 +215,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
 
 
 def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceStatus:
+    """The state of one service within this deploy."""
     view = service.view
     if facts.removed or not service.declared:
         is_added_since = 0 < facts.restores < service.created_in
@@ -227,7 +229,7 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
         job = _stopped_job(facts, service)
         why = f"needs {job} to complete, which is stopped. Start it, then retry"
         return ServiceStatus(ServiceState.FAILED, why) if job else ServiceStatus(ServiceState.WAITING)
-    if view.stopped and not any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions):
+    if view.stopped and not any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
         return _stop_status(view)
     return _workload_status(facts, view, service.written_s, wall_s)
 
@@ -243,7 +245,7 @@ def _stopped_job(facts: StackFacts, service: ServiceFacts) -> str:
 
 def halt_of(view: KeyView) -> str:
     """Why the workload is stopped for one of its volumes, or ""."""
-    return next((one.message for one in view.conditions if one.reason == HALTED), "")
+    return next((condition.message for condition in view.conditions if condition.reason == HALTED), "")
 
 
 def _stop_status(view: KeyView) -> ServiceStatus:
@@ -264,11 +266,12 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
 
 
 def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
+    """The status of a service that this deploy has reached, from its workload."""
     if facts.succeeded and (why := halt_of(view)):  # an unfinished deploy waits until it has seen the service run
         return ServiceStatus(ServiceState.STOPPED, why)
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
     if error := next(_errors(view, written_s, wall_s), ""):
-        is_taken = facts.succeeded and any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions)
+        is_taken = facts.succeeded and any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions)
         return ServiceStatus(ServiceState.TAKEN_OVER if is_taken else ServiceState.FAILED, error)
     if not view.converged:
         return ServiceStatus(unready, _activity(view))
@@ -295,12 +298,14 @@ def _errors(view: KeyView, written_s: float, wall_s: float) -> Iterator[str]:
         return
     if view.given_up:
         yield f"paused {view.paused}"
-    for one in view.conditions:
-        has_stopped = one.type is ConditionType.PROGRESSING and not one.status and one.reason != "Paused"
-        lasted_s = wall_s - max(one.since_s, written_s)
-        is_overdue = one.type in TOLERATED_S and not view.converged and lasted_s >= TOLERATED_S[one.type]
-        if has_stopped or is_overdue or one.type is ConditionType.ROLLED_BACK:
-            yield without_advice(one.message) or one.reason
+    for condition in view.conditions:
+        has_stopped = (
+            condition.type is ConditionType.PROGRESSING and not condition.status and condition.reason != "Paused"
+        )
+        lasted_s = wall_s - max(condition.since_s, written_s)
+        is_overdue = condition.type in TOLERATED_S and not view.converged and lasted_s >= TOLERATED_S[condition.type]
+        if has_stopped or is_overdue or condition.type is ConditionType.ROLLED_BACK:
+            yield without_advice(condition.message) or condition.reason
 
 
 def trouble(view: KeyView) -> str:
@@ -310,6 +315,7 @@ def trouble(view: KeyView) -> str:
 
 
 def _activity(view: KeyView) -> str:
+    """Describe what a workload that has not converged is doing."""
     if not _is_observed(view):
         return trouble(view)
     if view.outdated:
@@ -344,6 +350,7 @@ def _awaited(facts: StackFacts, service: ServiceFacts, states: Mapping[str, Serv
 
 
 def _is_met(facts: StackFacts, dependency: Dependency, view: KeyView | None, state: ServiceState) -> bool:
+    """Whether a dependency in this `state` lets the services that depend on it be deployed."""
     if state is ServiceState.FAILED:
         return not dependency.required or bool(facts.restores)
     if view is None or state is ServiceState.WAITING or not _is_observed(view):
@@ -359,7 +366,8 @@ def _is_met(facts: StackFacts, dependency: Dependency, view: KeyView | None, sta
 
 
 def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: float) -> str:
-    before = {one.reason: one for one in facts.conditions}
+    """The reason why this deploy has failed, or "". An earlier failure stays."""
+    before = {condition.reason: condition for condition in facts.conditions}
     if ended := before.get(DEPLOY_FAILED) or before.get(DEPLOYED_ELSEWHERE):
         return ended.message
     if refusal := facts.cluster.refusal or facts.gated.failure:
@@ -377,7 +385,10 @@ def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: flo
 
 
 def _is_optional(name: str, services: Sequence[ServiceFacts]) -> bool:
-    return {one.required for service in services for one in service.depends_on if one.service == name} == {False}
+    """Whether services depend on this one, and none of them requires it."""
+    return {
+        dependency.required for service in services for dependency in service.depends_on if dependency.service == name
+    } == {False}
 
 
 def _named(states: Mapping[str, ServiceStatus], *wanted: ServiceState) -> list[str]:
@@ -396,13 +407,20 @@ def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str
 def ready_count(facts: StackFacts, plan: StackPlan) -> int:
     """The number of ready services. A waiting or taken-over service counts if the replicas that it has are ready."""
     others = _named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER)
-    views = (one.view for one in facts.services if one.name in others and one.view and not one.view.removed)
+    views = (
+        service.view
+        for service in facts.services
+        if service.name in others and service.view and not service.view.removed
+    )
     return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired and not view.stopped for view in views)
 
 
 def wanted_count(facts: StackFacts) -> int:
     """The number of services that should be ready."""
-    return sum(one.declared and not (one.view and (one.view.stopped or halt_of(one.view))) for one in facts.services)
+    return sum(
+        service.declared and not (service.view and (service.view.stopped or halt_of(service.view)))
+        for service in facts.services
+    )
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
@@ -441,15 +459,13 @@ def removal_hold(stack: str) -> str:
 
 
 def _declared_but_removed(facts: StackFacts) -> list[str]:
-    return [one.name for one in facts.services if one.declared and one.name in facts.removed_elsewhere]
+    return [service.name for service in facts.services if service.declared and service.name in facts.removed_elsewhere]
 
 
 def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
     """The status, reason and message of Progressing. False means that a user has to act."""
     if facts.removed or plan.ready:
-        reason = "Removing" if facts.removed else STOPPED if facts.awaits_start else "Complete"
-        later = f"generation {facts.generation} is complete when its stopped services have started"
-        return True, reason, later if reason == STOPPED else ""
+        return True, *_final_progress(facts)
     if (facts.succeeded or plan.failure) and (taken := deployed_elsewhere(facts)):
         advice = "Deploy the stack with skep again, or free it"
         return False, DEPLOYED_ELSEWHERE, f"another tool has deployed {', '.join(taken)}. {advice}"
@@ -460,26 +476,42 @@ def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
         return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
     if pause := next(_pauses(facts), ""):
         return False, "Paused", pause
-    return True, PREPARING if facts.gated.hold else "RollingBack" if facts.restores else "Updating", facts.gated.hold
+    reason = "RollingBack" if facts.restores else "Updating"
+    return True, PREPARING if facts.gated.hold else reason, facts.gated.hold
+
+
+def _final_progress(facts: StackFacts) -> tuple[str, str]:
+    """The reason and message of Progressing for a stack that is ready or being deleted."""
+    if facts.removed:
+        return "Removing", ""
+    if facts.awaits_start:
+        return STOPPED, f"generation {facts.generation} is complete when its stopped services have started"
+    return "Complete", ""
 
 
 def _pauses(facts: StackFacts) -> Iterator[str]:
     if facts.paused:
         yield f"generation {facts.generation} is paused {facts.paused}"
-    for one in facts.services:
-        if one.view and one.view.paused and not one.view.converged and one.generation == facts.generation:
-            yield f"service {one.name} is paused {one.view.paused}"
+    for service in facts.services:
+        if (
+            service.view
+            and service.view.paused
+            and not service.view.converged
+            and service.generation == facts.generation
+        ):
+            yield f"service {service.name} is paused {service.view.paused}"
 
 
 def _dated(condition: Condition, facts: StackFacts, wall_s: float) -> Condition:
-    same = (one for one in facts.conditions if (one.type, one.reason) == (condition.type, condition.reason))
-    return replace(condition, since_s=next((one.since_s for one in same), wall_s))
+    """The condition with its start time, which it keeps while its reason stays."""
+    same = (before for before in facts.conditions if (before.type, before.reason) == (condition.type, condition.reason))
+    return replace(condition, since_s=next((before.since_s for before in same), wall_s))
 
 
 def deployed_elsewhere(facts: StackFacts) -> list[str]:
     """The declared services that another tool has deployed since this deploy reached them."""
-    reached = (one for one in facts.services if one.declared and one.generation == facts.generation)
-    views = {one.name: one.view for one in reached if one.view and _is_observed(one.view)}
+    reached = (service for service in facts.services if service.declared and service.generation == facts.generation)
+    views = {service.name: service.view for service in reached if service.view and _is_observed(service.view)}
     return [name for name, view in views.items() if any(c.reason == DEPLOYED_ELSEWHERE for c in view.conditions)]
 
 
@@ -489,17 +521,21 @@ def deployed_elsewhere(facts: StackFacts) -> list[str]:
 def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
     """The events of a plan that was carried out."""
     generation = f"generation {facts.generation}"
-    known = {(one.reason, one.message) for one in facts.conditions}
+    known = {(condition.reason, condition.message) for condition in facts.conditions}
     if plan.remove and not facts.removed:
         yield EventText("Pruned", f"{generation}: removing {', '.join(plan.remove)}")
     if plan.deploy:
         yield EventText("Deploying", f"{generation}: {', '.join(plan.deploy)}")
     if plan.ready and not (facts.succeeded or facts.awaits_start):
         stopped = ", ".join(_named(plan.services, ServiceState.STOPPED))
-        yield EventText("Deployed", f"{generation}: all services are ready{f', or stopped: {stopped}' * bool(stopped)}")
-    for one in plan.conditions:
-        if one.reason in (DEPLOY_FAILED, REMOVED_ELSEWHERE, "Orphaned") and (one.reason, one.message) not in known:
-            yield EventText(one.reason, f"{generation}: {one.message}")
+        exceptions = f", or stopped: {stopped}" if stopped else ""
+        yield EventText("Deployed", f"{generation}: all services are ready{exceptions}")
+    for condition in plan.conditions:
+        if (
+            condition.reason in (DEPLOY_FAILED, REMOVED_ELSEWHERE, "Orphaned")
+            and (condition.reason, condition.message) not in known
+        ):
+            yield EventText(condition.reason, f"{generation}: {condition.message}")
 
 
 def redeploy_reasons(facts: StackFacts, plan: StackPlan) -> Iterator[str]:

@@ -1,6 +1,7 @@
-"""Decisions about a stack's networks, configs and secrets: their names, their changes and their removal.
+"""Decides about a stack's networks, configs and secrets: their names, their changes and their removal.
 
-Configs and secrets are immutable, so each content is a separate *version* with its own name on the cluster.
+Configs and secrets are immutable, so each content is a separate *version* with its own name on the cluster. The *plain*
+name is the one without a version's suffix.
 """
 
 import hashlib
@@ -38,10 +39,11 @@ class Inventory:
 
     def versions(self, ref: ObjectRef) -> list[ClusterObject]:
         """The existing versions of a config or secret, whoever owns them."""
-        return [one for one in self.objects.values() if ref in (one.ref, _plain(one))]
+        return [found for found in self.objects.values() if ref in (found.ref, _plain(found))]
 
 
 def _plain(found: ClusterObject) -> ObjectRef:
+    """The object's kind and plain name."""
     return found.kind, found.labels.get(VERSION_LABEL, found.name)
 
 
@@ -77,14 +79,14 @@ def created(contents: StackContents) -> set[ObjectRef]:
 
 def makers_first(specs: Sequence[Spec]) -> list[Spec]:
     """Order specs so that an object is created before its use: stacks by their needs, and then the others."""
-    stacks = {one.name: one for one in specs if isinstance(one, StackSpec)}
-    makers = {ref: name for name, one in stacks.items() for ref in declared(one.contents)}
-    needs = {name: sorted({makers[r] for r in external(one.contents) if r in makers}) for name, one in stacks.items()}
+    stacks = {spec.name: spec for spec in specs if isinstance(spec, StackSpec)}
+    makers = {ref: name for name, spec in stacks.items() for ref in declared(spec.contents)}
+    needs = {name: sorted({makers[r] for r in external(spec.contents) if r in makers}) for name, spec in stacks.items()}
     try:
         order = list(TopologicalSorter(needs).static_order())
     except CycleError:  # each stack creates its objects first, and then waits for those of the others
         order = list(stacks)
-    return [*(stacks[name] for name in order), *(one for one in specs if not isinstance(one, StackSpec))]
+    return [*(stacks[name] for name in order), *(spec for spec in specs if not isinstance(spec, StackSpec))]
 
 
 def external(contents: StackContents) -> set[ObjectRef]:
@@ -134,24 +136,26 @@ def candidates(ref: ObjectRef, inventory: Inventory, stored: Sequence[StackData]
     """
     kind, name = ref
     pattern = re.compile(re.escape(_version_name(name, "")) + "[0-9a-f]" * HASH_LENGTH)
-    own = (one for one in inventory.objects.values() if one.kind == kind and inventory.owns(one))
-    unmarked = [one for one in own if VERSION_LABEL not in one.labels and pattern.fullmatch(one.name)]
+    own = (found for found in inventory.objects.values() if found.kind == kind and inventory.owns(found))
+    unmarked = [found for found in own if VERSION_LABEL not in found.labels and pattern.fullmatch(found.name)]
     current = stored[0].deployed_as if stored else ""
     return sorted(
         inventory.versions(ref) + unmarked,
-        key=lambda one: (not inventory.users.get(one.ref), one.name != current, one.name),
+        key=lambda found: (not inventory.users.get(found.ref), found.name != current, found.name),
     )
 
 
 def new_name(kind: DataKind, data: StackData, inventory: Inventory, stored: Sequence[StackData]) -> str:
     """Name content that is not on the cluster. A name that a kept revision has for other content is never reused."""
     taken = {name for its_kind, name in inventory.objects if its_kind == kind}
-    earlier = [one.deployed_as for one in stored if one.digest == data.digest and one.deployed_as not in taken]
+    earlier = [
+        version.deployed_as for version in stored if version.digest == data.digest and version.deployed_as not in taken
+    ]
     if earlier:
         return earlier[0]
     if not stored and not inventory.versions((kind, data.name)):
         return data.name
-    taken |= {one.deployed_as for one in stored}
+    taken |= {version.deployed_as for version in stored}
     digest = data.digest
     while (name := _version_name(data.name, digest)) in taken:
         digest = hashlib.sha256(digest.encode()).hexdigest()
@@ -176,7 +180,7 @@ def owned(inventory: Inventory, history: Sequence[StackContents]) -> list[Cluste
     spared: set[ObjectRef] = set()
     for contents in reversed(history):
         spared = (spared - declared(contents)) | external(contents)
-    return [one for ref, one in sorted(inventory.objects.items()) if inventory.owns(one) and ref not in spared]
+    return [found for ref, found in sorted(inventory.objects.items()) if inventory.owns(found) and ref not in spared]
 
 
 def leftovers(
@@ -212,8 +216,8 @@ def data_change(kind: DataKind, data: StackData, inventory: Inventory, in_use: C
     """The change to a config or secret. `in_use` has the versions that the stack runs with now."""
     found = inventory.objects.get((kind, data.deployed_as))
     view = ObjectPlanView(kind, data.name, "unchanged", data.deployed_as)
-    others = [one for one in inventory.versions((kind, data.name)) if one is not found]
-    if any(one.ref in in_use for one in others):
+    others = [version for version in inventory.versions((kind, data.name)) if version is not found]
+    if any(version.ref in in_use for version in others):
         return replace(view, change="rotated")
     if found is None:
         return replace(view, change="created")
@@ -260,7 +264,10 @@ _UNALLOCATED = "Swarm has not set it up yet. If its subnet is taken, give the ne
 
 
 def _unlisted_settings(network: ClusterObject) -> tuple[str, ...]:
-    """A Swarm lists what its allocator has assigned: nothing at first, and only the name of a node-local driver."""
+    """The settings that cannot be compared, because the Swarm does not list them for this network.
+
+    A Swarm lists what its allocator has assigned: nothing at first, and only the name of a node-local driver.
+    """
     if network.spec.get("Scope") != "swarm" or value_at(network.spec, "IPAM", "Driver"):
         return ()
     return ("IPAM.", "Options.") if network.spec.get("Driver") else ("Driver", "IPAM.", "Options.")
@@ -284,7 +291,11 @@ def _prefixed(prefix: str, values: JsonObject) -> dict[str, str]:
 def _differences(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[FieldView]:
     for path in sorted({*old, *new}):
         if old.get(path) != new.get(path):
-            change = "added" if path not in old else "removed" if path not in new else "changed"
+            change = "changed"
+            if path not in old:
+                change = "added"
+            elif path not in new:
+                change = "removed"
             if path.startswith(("Options.", "Labels.")):  # drivers take credentials under any name
                 yield FieldView(path, change, secret=True)
             else:

@@ -132,7 +132,9 @@ def _file_faults(spec: WorkloadSpec) -> Iterator[Fault]:
 
 
 def _constraint_faults(spec: WorkloadSpec, engine: EngineState) -> Iterator[Fault]:
-    for constraint in container_spec.constraints_of(spec) if engine.heard else ():
+    if not engine.heard:
+        return
+    for constraint in container_spec.constraints_of(spec):
         if not _meets(engine, spec, constraint):
             message = f"engine {engine.hostname} does not meet `{constraint}`. Change or remove the constraint"
             yield Fault(message, "deploy.placement.constraints")

@@ -12,7 +12,7 @@ from skep.planner.stacks.deploy import ServiceFacts
 
 def start_order(dependencies: Mapping[str, Sequence[Dependency]]) -> list[str]:
     """The services, each after those that it depends on."""
-    graph = {name: [one.service for one in dependencies[name]] for name in sorted(dependencies)}
+    graph = {name: [dependency.service for dependency in dependencies[name]] for name in sorted(dependencies)}
     return [name for name in TopologicalSorter(graph).static_order() if name in dependencies]
 
 
@@ -21,17 +21,19 @@ def next_stops(services: Sequence[ServiceFacts], whole: Stop | None) -> Iterator
 
     `whole` is the stop of the whole stack. It reaches the services that a crash has kept from getting it.
     """
-    deployed = {one.name: one for one in services if one.view and not one.view.removed}
-    if whole and (missed := [name for name, one in deployed.items() if not (one.stop and one.stop.is_wanted)]):
+    deployed = {service.name: service for service in services if service.view and not service.view.removed}
+    if whole:
+        missed = [name for name, service in deployed.items() if not (service.stop and service.stop.is_wanted)]
         for name in missed:
             yield name, whole if deployed[name].stop else replace(whole, phase="queued")
-        return
-    needed = {needs.service for one in deployed.values() if _is_stopping(one) for needs in one.depends_on}
-    for name, one in deployed.items():
-        are_met = (_is_met(needs, deployed[needs.service]) for needs in one.depends_on if needs.service in deployed)
-        if one.stop and one.stop.phase == "queued" and name not in needed:
-            yield name, replace(one.stop, phase="stopped")
-        elif one.stop and one.stop.phase == "ending" and all(are_met):
+        if missed:
+            return
+    needed = {needs.service for service in deployed.values() if _is_stopping(service) for needs in service.depends_on}
+    for name, service in deployed.items():
+        are_met = (_is_met(needs, deployed[needs.service]) for needs in service.depends_on if needs.service in deployed)
+        if service.stop and service.stop.phase == "queued" and name not in needed:
+            yield name, replace(service.stop, phase="stopped")
+        elif service.stop and service.stop.phase == "ending" and all(are_met):
             yield name, None
 
 
@@ -40,11 +42,13 @@ def _is_stopping(service: ServiceFacts) -> bool:
 
 
 def _is_met(dependency: Dependency, service: ServiceFacts) -> bool:
-    """A dependency that stays stopped is not waited for."""
+    """Whether the dependency on `service` lets another service start. One that stays stopped is not waited for."""
     view = service.view
     if service.stop or view is None:
         return service.stop is None or service.stop.is_wanted
-    has_failed = any(one.type is ConditionType.PROGRESSING and not one.status for one in view.conditions)
+    has_failed = any(
+        condition.type is ConditionType.PROGRESSING and not condition.status for condition in view.conditions
+    )
     if has_failed and not dependency.required:
         return True
     if dependency.condition == "completed":

@@ -13,7 +13,7 @@ from skep.model.views import KeyView
 from skep.planner.stacks.deploy import halt_of
 
 Disruptions = Mapping[str, UrlState]
-"""By an ID: the state of a URL that fails during the disruption."""
+"""The present disruptions by ID, each with the state of a URL that fails during it."""
 
 
 def may_need(service: WorkloadSpec, other: WorkloadSpec) -> bool:

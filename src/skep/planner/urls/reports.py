@@ -39,7 +39,7 @@ def _advice(check: UrlCheck, reply: UrlReply) -> str:
 
 
 def url_view(spec: WorkloadSpec, check: UrlCheck, watch: Watch) -> UrlView:
-    """A reply says nothing about other settings than its own."""
+    """The state of a service's URL for users. A reply says nothing about other settings than its own."""
     view = UrlView(spec.name, without_query(check.url))
     last = watch.last
     if last is None:
@@ -56,7 +56,10 @@ def url_view(spec: WorkloadSpec, check: UrlCheck, watch: Watch) -> UrlView:
 
 
 def url_problems(services: Iterable[tuple[str, str, UrlCheck, UrlRecord]]) -> Iterator[ProblemView]:
-    """Takes the name, cluster, settings and record of each service. A shared certificate is reported once."""
+    """The problems of failing URLs and expiring certificates. A shared certificate is reported once.
+
+    `services` has the name, cluster, settings and record of each service.
+    """
     certificates: set[tuple[str | None, float]] = set()
     for name, cluster, check, record in services:
         if reply := record.failure:

@@ -17,12 +17,14 @@ HARMLESS_S = 60.0
 """A disruption explains no failure if the URL still answered after this much of it. A stop takes a while to act."""
 
 INTERVAL_S = 30.0
+"""The pause between probes."""
 RETRY_S = 5.0
-"""The pause between probes, and the shorter one while a new failure lasts."""
+"""The shorter pause while a new failure lasts."""
 
 EXPIRY_SHARE = 0.1
-EXPIRY_MAX_S = 14 * 86_400.0
 """A certificate is about to expire in this last part of its life. Proxies renew with a seventh to a third left."""
+EXPIRY_MAX_S = 14 * 86_400.0
+"""The most that this last part may last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +67,16 @@ class Watch:
 
 
 def labels_digest(spec: WorkloadSpec) -> str:
-    """Labels change without new containers, so only they can make an answer after a rollout a stale one."""
+    """A hash of the service's labels, by which a proxy routes.
+
+    Labels change without new containers, so only they can make an answer after a rollout a stale one.
+    """
     labels = sorted(label for label in spec.service_labels if label[0] != IMAGE_LABEL)
     return hashlib.sha256(ascii(labels).encode()).hexdigest()[:16]
 
 
 def stopped(watch: Watch) -> Watch:
-    """A service that its user has stopped is not probed, and its problems end."""
+    """The watch of a service that its user has stopped. It is not probed, and its problems end."""
     return Watch(UrlRecord(watch.record.labels, watch.record.harmless), UrlState.STOPPED)
 
 
@@ -89,11 +94,13 @@ def after(watch: Watch, probe: Probe) -> Watch:
 
 
 def _expiring_s(probe: Probe) -> float:
+    """The wall time at which the certificate expires, if that is soon; else 0."""
     start_s, end_s = probe.reply.valid_s or (0.0, 0.0)
     return end_s if end_s - probe.wall_s < min(EXPIRY_MAX_S, EXPIRY_SHARE * (end_s - start_s)) else 0.0
 
 
 def _answered(watch: Watch, probe: Probe) -> Watch:
+    """The watch after an answer. Disruptions that the URL has outlasted are noted as harmless."""
     before = watch.record
     harmless = (
         id for id, since_s in watch.disrupted_s.items() if id in before.harmless or probe.at_s - since_s >= HARMLESS_S
@@ -104,7 +111,10 @@ def _answered(watch: Watch, probe: Probe) -> Watch:
 
 
 def _failed(watch: Watch, probe: Probe) -> Watch:
-    """A problem is rewritten only for another status or fault, because a detail may differ with each probe."""
+    """The watch after a failed probe. A failure that nothing explains becomes a problem after ANSWER_S.
+
+    A problem is rewritten only for another status or fault, because a detail may differ with each probe.
+    """
     record = watch.record
     reply = probe.reply
     causes = {state for id, state in probe.disruptions.items() if id not in record.harmless}
