@@ -21,7 +21,10 @@ PUBLIC_MODE = 0o644
 
 
 class Folder:
-    """`path` is absolute. The folders `secrets_path` and `stacks_path` may be missing, since git drops empty ones."""
+    """The files of one installation on this computer.
+
+    `path` is absolute. The folders `secrets_path` and `stacks_path` may be missing, since git drops empty ones.
+    """
 
     def __init__(self, path: Path, marker: Marker) -> None:
         self.path = path
@@ -67,7 +70,7 @@ class Folder:
             raise InvalidError([Fault("the file is not UTF-8 text", file=name)]) from error
 
     def hosts(self) -> tuple[FolderHost, ...]:
-        """At least one manager, and then the workers. InvalidError lists all faults of machines.yaml."""
+        """The hosts in machines.yaml: at least one manager, then the workers. InvalidError lists all faults."""
         return read_hosts(self.machines(), self.marker.name, strict=True)
 
     def installed_hosts(self) -> dict[str, SshTarget]:
@@ -78,7 +81,7 @@ class Folder:
         raise damaged(self.path / MARKER_FILE, "hosts")
 
     def manager_logins(self) -> list[SshTarget]:
-        """The way to the servers. Checks and loads less than `hosts`."""
+        """This computer's SSH logins to the managers, which run the servers. Checks and loads less than `hosts`."""
         hosts = read_hosts(self.machines(), self.marker.name, strict=False)
         return [host.target for host in hosts if host.role is Role.MANAGER]
 

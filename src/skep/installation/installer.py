@@ -1,4 +1,4 @@
-"""The course of `skep install`: lock and examine the hosts, plan, ask, and hand the steps to `steps.py`."""
+"""Runs `skep install`: locks and examines the hosts, plans, asks, and hands the steps to `steps.py`."""
 
 import asyncio
 import hashlib
@@ -23,7 +23,7 @@ SETTLE_S = 40.0
 
 
 class Installer:
-    """One run. A dry one takes no lock, so it needs no turn and disturbs nobody."""
+    """One run of `skep install`. A dry run takes no lock, so it neither waits for another install nor blocks one."""
 
     def __init__(
         self, folder: Folder, settings: FolderSettings, outside: Surroundings, consent: Consent, *, is_dry: bool = False
@@ -34,13 +34,16 @@ class Installer:
         self._consent = consent
         self._is_dry = is_dry
         self._listed = folder.hosts()
-        self._wanted = self._read_wishes()
+        self._wanted = self._read_wanted()
         self._visit = Visit(folder, outside.connect, outside.holder, locks=not is_dry)
         self._targets = self._visit.targets
         self._states = self._visit.states
 
     async def run(self) -> bool:
-        """Returns whether there was work to do. Raises a SkepError unless all of the folder was seen in effect."""
+        """Install the folder, and return whether there was work to do.
+
+        Raises a SkepError unless all of the folder was seen in effect.
+        """
         async with self._visit:
             survey = await self._examine_all()
             if reasons := refusals(survey):
@@ -55,7 +58,8 @@ class Installer:
             raise RejectedError("\n".join(faults))
         return bool(plan.steps) or survey.rebuilds or (self._is_dry and not preview.is_settled)
 
-    def _read_wishes(self) -> Wanted:
+    def _read_wanted(self) -> Wanted:
+        """The state that the folder and this program ask for."""
         marker = self._folder.marker
         settings = self._settings
         program = self._outside.program
@@ -80,6 +84,7 @@ class Installer:
     # --- The hosts
 
     async def _examine_all(self) -> InstallationSurvey:
+        """Lock and examine the hosts, and wait up to `SETTLE_S` for an election or a join to end."""
         await self._visit.add_listed()
         if self._may_visit_unlisted(self._survey()):
             await self._visit.add_unlisted()
@@ -92,7 +97,10 @@ class Installer:
         return self._survey()
 
     def _may_visit_unlisted(self, survey: InstallationSurvey) -> bool:
-        """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
+        """Whether to visit the hosts that the installation once had, and machines.yaml no longer lists.
+
+        A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone.
+        """
         if survey.founds:
             return not self._consent.may_found
         return not self._consent.restore or (survey.rebuilds and self._wanted.swarm_id in ("", *survey.swarm_ids))
@@ -102,21 +110,27 @@ class Installer:
         return InstallationSurvey(self._wanted, self._consent, tuple(filter(self._belongs, states)), self._visit.silent)
 
     def _belongs(self, state: HostState) -> bool:
-        """An unlisted host may have been given to somebody else."""
+        """Whether the host is listed, or has this installation's stamp.
+
+        An unlisted host may have been given to somebody else.
+        """
         is_stamped = state.stamp is not None and state.stamp.installation == self._wanted.stamp.installation
         return is_stamped or state.address in self._wanted.listed
 
     # --- The plan
 
     def _plan(self, survey: InstallationSurvey) -> tuple[InstallPlan, Preview]:
-        """The leader can judge the groups only if it has this program, and can log in to all hosts."""
+        """Plan the steps on the hosts, add the leader's preview, and show both to the user.
+
+        The leader can judge the groups only if it has this program, and can log in to all hosts.
+        """
         plan = plan_install(survey)
         preview = Preview()
         if survey.rebuilds:
             self._outside.leader.expect_rebuild(survey.listed)
         if not plan.is_partial:
             servers = [self._targets[address] for address in answering(survey)]
-            is_final = not plan.hosts_of(Act.GRANT, *STARTS)
+            is_final = not plan.hosts_of(Act.GRANT, *STARTS)  # no key and no server is about to change
             preview = self._outside.leader.preview(servers, survey.skipped, self._targets, is_final=is_final)
             marker = self._folder.marker
             must_stamp = preview.content_differs or marker.hosts != logins_to_record(marker, survey, self._targets)
@@ -129,6 +143,7 @@ class Installer:
         return plan, preview
 
     async def _carry_out(self, survey: InstallationSurvey, plan: InstallPlan) -> None:
+        """Pack the program, ask the user, run the steps, and have the leader deploy. A dry run only packs."""
         outside = self._outside
         platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
         archives = {}

@@ -33,6 +33,8 @@ class FolderHost:
 
 
 class _Membership(Properties):
+    """The Swarm flavor's properties that give a host its role and cluster."""
+
     type: Literal["manager", "worker"]
     cluster: str = ""
 
@@ -49,8 +51,9 @@ def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost
         if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
             found = list(_address_faults(parsed.spec, hosts))
             hosts += _hosts(parsed.spec, name, found)
-            found += _flavor_faults(parsed.spec.flavor) if strict else ()
-            faults += [_placed(fault, parsed) for fault in dict.fromkeys(found)]
+            if strict:
+                found += _flavor_faults(parsed.spec.flavor)
+            faults += [_located(fault, parsed) for fault in dict.fromkeys(found)]
     if not faults and not any(host.role is Role.MANAGER for host in hosts):
         faults.append(Fault(f"needs the group {name}, with {HOSTS_PLUGIN} and at least one manager", file=file.name))
     if faults:
@@ -59,6 +62,7 @@ def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost
 
 
 def _hosts(group: GroupSpec, name: str, faults: list[Fault]) -> list[FolderHost]:
+    """The hosts of one group of the installation `name`. Appends the group's faults to `faults`."""
     logins = _properties(group.instance, SshProperties, "Properties.Instance", faults)
     if group.flavor.plugin != SWARM_FLAVOR:
         faults.append(Fault(f"{HOSTS_PLUGIN} works only with {SWARM_FLAVOR}", f"{_FLAVOR}.Plugin"))
@@ -79,6 +83,7 @@ def _hosts(group: GroupSpec, name: str, faults: list[Fault]) -> list[FolderHost]
 
 
 def _address_faults(group: GroupSpec, earlier: Sequence[FolderHost]) -> Iterator[Fault]:
+    """The faults of a group's addresses. `earlier` are the hosts of the groups before it."""
     if group.allocation.size:
         yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
     taken = {host.address: f"{host.address} is in the group {host.group} too" for host in earlier}
@@ -97,6 +102,7 @@ def _flavor_faults(flavor: PluginRef) -> list[Fault]:
 
 
 def _properties(plugin: PluginRef, model: type[P], path: str, faults: list[Fault], lenient: bool = False) -> P | None:
+    """Parse a plugin's properties, or append their faults to `faults` and return None."""
     try:
         return validation.read(plugin.properties, model, lenient=lenient)
     except InvalidError as error:
@@ -104,5 +110,6 @@ def _properties(plugin: PluginRef, model: type[P], path: str, faults: list[Fault
         return None
 
 
-def _placed(fault: Fault, parsed: ParsedSpec) -> Fault:
+def _located(fault: Fault, parsed: ParsedSpec) -> Fault:
+    """The fault with its file and line."""
     return Fault(fault.message, fault.path, parsed.file, parsed.line_of(fault.path))

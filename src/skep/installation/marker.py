@@ -1,4 +1,7 @@
-"""`installation.json`, the file that makes a folder an installation. Every command looks for it, so it loads little."""
+"""Finds and reads the marker: `installation.json`, the file that makes a folder an installation.
+
+Every command looks for it, so this module imports little.
+"""
 
 import json
 import os
@@ -61,7 +64,10 @@ def find_marker(start: Path) -> tuple[Path, Marker] | None:
 
 
 def _is_planted(folder: Path) -> bool:
-    """Another user's marker in a place such as /tmp would send this user's stacks and secrets to that user's hosts."""
+    """Whether anyone may write to the folder, and its marker belongs to neither this user nor the folder's owner.
+
+    Another user's marker in a place such as /tmp would send this user's stacks and secrets to that user's hosts.
+    """
     try:
         owner = (folder / MARKER_FILE).lstat().st_uid
         status = folder.stat()
@@ -71,10 +77,15 @@ def _is_planted(folder: Path) -> bool:
 
 
 def read_marker(folder: Path) -> Marker | None:
-    """None if the folder has no marker. Raises InvalidError for a damaged one, and RefusedError for a newer format."""
+    """Read the folder's marker, or return None if it has none.
+
+    Raises InvalidError for a damaged one, and RefusedError for a newer format. An unreadable file may be another
+    program's, so it is an error only beside a machines.yaml, or if its text has skep's `KIND`.
+    """
     path = folder / MARKER_FILE
     # pathlib raises for a folder that may not be entered.
-    has_marker, has_machines = map(os.path.isfile, (path, folder / MACHINES_FILE))
+    has_marker = os.path.isfile(path)  # noqa: PTH113
+    has_machines = os.path.isfile(folder / MACHINES_FILE)  # noqa: PTH113
     if not has_marker:
         return None
     try:
@@ -92,6 +103,7 @@ def read_marker(folder: Path) -> Marker | None:
 
 
 def _marker(fields: dict[str, object], path: Path) -> Marker:
+    """Check the fields of the file at `path`, and build the marker from them."""
     numbers = {name: value for name, value in fields.items() if type(value) is int and value >= 0}
     if numbers.get("format", 0) > FORMAT:
         raise RefusedError(f"{path} has format {numbers['format']}, and this skep reads up to {FORMAT}: upgrade skep")
@@ -101,7 +113,8 @@ def _marker(fields: dict[str, object], path: Path) -> Marker:
         if isinstance(value := fields.get(name), str) and re.fullmatch(pattern, value, re.ASCII)
     }
     wrong = [*(_PATTERNS.keys() - texts.keys()), *({"format", "serial"} - numbers.keys())]
-    if wrong or not isinstance(hosts := fields.get("hosts"), dict):
+    hosts = fields.get("hosts")
+    if wrong or not isinstance(hosts, dict):
         raise damaged(path, ", ".join(sorted(wrong)) or "hosts")
     return Marker(**texts, serial=numbers["serial"], hosts=hosts)
 

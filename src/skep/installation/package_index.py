@@ -67,10 +67,12 @@ def _without_uv(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def _translate(name: str, value: str) -> str:
+    """The value of pip's setting `name`, in the form that uv's variable takes."""
     if value and name in ("cert", "client-cert"):
         return str(expanded(value))
     if name in ("find-links", "extra-index-url"):
-        return ("," if name == "find-links" else " ").join(filter(None, map(_location, value.split())))
+        separator = "," if name == "find-links" else " "
+        return separator.join(filter(None, map(_location, value.split())))
     return " ".join(value.split())
 
 
@@ -83,6 +85,7 @@ def _location(text: str) -> str:
 
 
 def _pip_settings(environ: Mapping[str, str]) -> dict[str, str]:
+    """pip's settings by name. Variables win over `[install]`, and that wins over `[global]`."""
     files = [_read(path) for path in _pip_files(environ)]
     pairs = [
         pair for section in ("global", "install") for file in files if section in file for pair in file.items(section)
@@ -94,7 +97,7 @@ def _pip_settings(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def _pip_files(environ: Mapping[str, str]) -> list[Path]:
-    """In pip's order: a later file wins."""
+    """The possible places of pip.conf, in pip's order: a later file wins."""
     named = environ.get("PIP_CONFIG_FILE")
     if named == os.devnull:
         return []
@@ -103,8 +106,9 @@ def _pip_files(environ: Mapping[str, str]) -> list[Path]:
     system += [Path("/etc"), Path("/Library/Application Support/pip")]
     config = Path(environ.get("XDG_CONFIG_HOME") or home / ".config")
     user = [home / ".pip", config / "pip", home / "Library/Application Support/pip"]
-    last = [Path(named)] if named and Path(named).exists() else []
-    return [folder / "pip.conf" for folder in (*system, *([] if last else user), Path(sys.prefix))] + last
+    if named and Path(named).exists():  # it replaces the user's own files
+        return [*(folder / "pip.conf" for folder in (*system, Path(sys.prefix))), Path(named)]
+    return [folder / "pip.conf" for folder in (*system, *user, Path(sys.prefix))]
 
 
 def _read(path: Path) -> configparser.RawConfigParser:

@@ -22,7 +22,7 @@ from skep.system.folders import home_folder
 PACKAGE = Path(__file__).parents[1]
 LOCK = Path(__file__).with_name("hosts.lock")
 BUILDS_KEPT = 3
-"""In the cache. Each takes about 30 MB for each platform."""
+"""The number of builds in the cache. Each takes about 30 MB for each platform."""
 FETCH_WITHIN_S = 1800
 """Enough for 30 MB on a slow mobile link. uv gives up on a silent index much sooner."""
 
@@ -64,7 +64,10 @@ def download_command(platform: Platform, wheels: Path) -> list[str]:
 
 
 def _wheel_tags() -> tuple[str, ...]:
-    """The newest first. All hosts get the wheels for the oldest glibc, so that they share one archive."""
+    """The platform tags of usable wheels, newest first.
+
+    All hosts get the wheels for the oldest glibc, so that they share one archive.
+    """
     return f"manylinux_{GLIBC_MIN[0]}_{GLIBC_MIN[1]}", "manylinux2014"
 
 
@@ -92,6 +95,7 @@ def _hash_package(package: Path) -> str:
 
 
 def _build(platform: Platform, wheels: Path | None, draft: Path, archive: Path) -> None:
+    """Build the archive in the folder `draft`, and move it into place once it is complete."""
     shutil.rmtree(draft, ignore_errors=True)  # left by a run that was killed
     try:
         _copy_package(draft / "packages/skep")
@@ -170,6 +174,7 @@ def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def _prune(folder: Path, used: Path) -> None:
+    """Remove the least recently used builds, so that `BUILDS_KEPT` remain, including `used`."""
     others = sorted((path for path in folder.iterdir() if path.is_dir() and path != used), key=os.path.getmtime)
     for build in others[: 1 - BUILDS_KEPT]:
         shutil.rmtree(build)

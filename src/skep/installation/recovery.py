@@ -1,4 +1,7 @@
-"""`skep recover` in an installation: over the user's own logins, because no server leads without a quorum."""
+"""Restores the quorum of an installation's Swarm, for `skep recover`.
+
+It works over the user's own SSH logins, because no server leads without a quorum.
+"""
 
 from skep.installation.steps import on_all
 from skep.installation.surroundings import Console
@@ -10,34 +13,45 @@ from skep.system.ssh.login_errors import SshCause, SshError
 
 
 async def recover(visit: Visit, console: Console, wanted: str, why: str, *, is_confirmed: bool) -> Recovery:
-    """Plan the recovery, and carry it out if confirmed. Nothing of the folder is installed, so the serial stays."""
+    """Plan the recovery, and carry it out if confirmed.
+
+    `wanted` names the manager to recover from, and `why` goes into its journal. Nothing of the folder is installed, so
+    the serial stays.
+    """
     async with visit:
         await visit.add_listed()
         await visit.add_unlisted()
         swarm_id = visit.folder.marker.swarm_id or next((host.swarm.id for host in visit.own if host.setup), "")
         nodes = [host for _, host in sorted(visit.states.items()) if swarm_id and host.swarm.id == swarm_id]
-        denying = [address for address, error in visit.errors.items() if _is_on(error)]
+        denying = [address for address, error in visit.errors.items() if _shows_host_is_up(error)]
         plan = plan_recovery(nodes, visit.silent, denying, _address_of(visit, wanted))
         if is_confirmed:
             await _carry_out(visit, console, plan, why)
     return plan
 
 
-def _is_on(error: SkepError) -> bool:
+def _shows_host_is_up(error: SkepError) -> bool:
+    """Whether the error shows that the host runs, although it could not be examined."""
     if isinstance(error, SshError):
         return error.cause not in (SshCause.UNREACHABLE, SshCause.TIMEOUT)
     return isinstance(error, RejectedError)
 
 
 def _address_of(visit: Visit, wanted: str) -> str:
-    """Users also know a host by its name, and by their login to it."""
+    """The address of the host that the user has named.
+
+    Users also know a host by its name, and by their login to it.
+    """
     name = wanted.rpartition("@")[2] or wanted
     found = [address for address, host in visit.states.items() if name in (host.hostname, visit.targets[address].host)]
     return found[0] if len(found) == 1 else name
 
 
 async def _carry_out(visit: Visit, console: Console, plan: Recovery, why: str) -> None:
-    """The keys go first: lost managers that return together may lead an old copy of the store."""
+    """Revoke the lost managers' keys, make the survivor the only manager, and wait for its server.
+
+    The keys go first: lost managers that return together may lead an old copy of the store.
+    """
 
     async def revoke(address: str) -> None:
         console.progress(address, "removing the lost managers' keys")

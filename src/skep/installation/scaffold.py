@@ -78,7 +78,8 @@ class Scaffold:
 
     def faults(self) -> Iterator[Fault]:
         """The reasons against `write`, apart from the hosts."""
-        if why := "is taken by the workers' group" if self.name == WORKERS else name_fault(self.name):
+        why = "is taken by the workers' group" if self.name == WORKERS else name_fault(self.name)
+        if why:
             yield Fault(f"the name {self.name!r} {why}: choose another one with --name")
         if self.email is not None and not re.fullmatch(r"[!-?A-~]+@[\w-]+(\.[\w-]+)+", self.email):
             yield Fault(f"must be an email address for Let's Encrypt, not {self.email!r}", "--https")
@@ -105,10 +106,11 @@ class Scaffold:
             _create_folder(folder.stacks_path, undo)
             for name, content in {**files, MARKER_FILE: marker.encode()}.items():
                 _create(folder.path / name, content, undo)
-            undo.pop_all()
+            undo.pop_all()  # all was written, so nothing is removed
         return folder
 
     def _texts(self, managers: Sequence[NewHost], workers: Sequence[NewHost]) -> dict[str, str]:
+        """The text files of the new folder, by relative path."""
         groups = [(self.name, Role.MANAGER, managers), (WORKERS, Role.WORKER, workers)]
         texts = {
             MACHINES_FILE: _MACHINES + "---\n".join(_group(name, role, hosts) for name, role, hosts in groups if hosts),
@@ -116,15 +118,18 @@ class Scaffold:
         }
         if not os.path.lexists(self.path / _ATTRIBUTES_FILE):
             texts[_ATTRIBUTES_FILE] = _ATTRIBUTES
-        return {**texts, PROXY_FILE: proxy_stack(self.email)} if self.email else texts
+        if self.email:
+            texts[PROXY_FILE] = proxy_stack(self.email)
+        return texts
 
 
 def login_text(target: SshTarget) -> str:
-    """`[USER@]HOST[:PORT]`."""
+    """The login as `[USER@]HOST[:PORT]`."""
     return ssh_endpoint(target).removeprefix("ssh://")
 
 
 def _group(name: str, role: Role, hosts: Sequence[NewHost]) -> str:
+    """The YAML of one group in machines.yaml. A user that all hosts share is written once."""
     user = hosts[0].target.user if len({host.target.user for host in hosts}) == 1 else ""
     targets = {host.address: replace(host.target, user="") if user else host.target for host in hosts}
     logins = [
@@ -158,6 +163,7 @@ def _scalar(text: str) -> str:
 
 
 def _create(path: Path, content: bytes, undo: ExitStack, *, is_private: bool = False) -> None:
+    """Write a file that must not exist yet, and register its removal with `undo`."""
     _create_folder(path.parent, undo, 0o700 if is_private else 0o777)
     with writing(path):
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_private else PUBLIC_MODE)

@@ -33,7 +33,7 @@ def key_path(marker: Marker, environ: Mapping[str, str]) -> Path:
 
 
 def secret_names(folder: Folder) -> list[str]:
-    """The sorted names, which need no key."""
+    """The sorted names of the folder's secrets. Listing them needs no key."""
     return sorted(filter(_NAME.fullmatch, _stems(folder.secrets_path)))
 
 
@@ -49,6 +49,7 @@ def _previous_path(folder: Folder, name: str) -> Path:
 
 
 def _stems(place: Path) -> list[str]:
+    """The names of the age files in a folder, without their suffix."""
     try:
         return [path.stem for path in place.iterdir() if path.suffix == SUFFIX]
     except FileNotFoundError:
@@ -73,7 +74,7 @@ class Secrets:
 
     @classmethod
     def unlock(cls, folder: Folder, environ: Mapping[str, str] = os.environ) -> "Secrets":
-        """Raises RefusedError if the key is missing or wrong."""
+        """Load the installation's key. Raises RefusedError if it is missing or wrong."""
         marker = folder.marker
         source, text = _key_text(marker, environ)
         if key := AgeKey.find(text, marker.recipient, marker.name):
@@ -119,7 +120,7 @@ class Secrets:
         return kept
 
     def remove(self, name: str) -> Path:
-        """Returns the new place of the file."""
+        """Move the secret's file among its previous ones, and return its new place."""
         with self._changing(name) as path:
             kept = self._keep(name)
             path.unlink()
@@ -127,6 +128,7 @@ class Secrets:
 
     @contextmanager
     def _changing(self, name: str) -> Iterator[Path]:
+        """Lock the folder of secrets for a change, and yield the secret's path."""
         path = self.path(name)
         with writing(path):
             path.parent.mkdir(exist_ok=True)
@@ -134,14 +136,17 @@ class Secrets:
                 yield path
 
     def _keep(self, name: str) -> Path:
+        """Copy the secret's file to the next number in `previous/NAME/`, and return the copy's path."""
         content = self._existing(name).read_bytes()
         earlier = previous_files(self.folder, name)
-        kept = _previous_path(self.folder, name) / f"{int(earlier[-1].stem) + 1 if earlier else 1}{SUFFIX}"
+        number = int(earlier[-1].stem) + 1 if earlier else 1
+        kept = _previous_path(self.folder, name) / f"{number}{SUFFIX}"
         kept.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(kept, content, sync=True, mode=PUBLIC_MODE)
         return kept
 
     def _existing(self, name: str) -> Path:
+        """The secret's file. Raises NotFoundError, with advice, if it is missing."""
         path = self.path(name)
         names = self.names()
         if name in names:

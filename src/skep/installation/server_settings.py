@@ -43,13 +43,15 @@ ENGINE: Final = "unix:///var/run/docker.sock"
 SECRET_BYTES_MAX: Final = 500 * 1024 - 1
 """The limit of a Swarm's secret."""
 
-_DECIDED: Final = (
+_SET_BY_INSTALL: Final = (
     *("state_dir", "config", "socket", "engine", "controller", "installation"),
     *("store", "store_tls", "store_key", "server_name", "peer_listen", "advertise"),
 )
-_WAYS_TO_ENGINES: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
+"""The settings that `skep install` decides, and the folder therefore must not have."""
+_ENGINE_ACCESS_SETTINGS: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
 _RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
 _PRIVATE: Final = ("tls_key", "secret_file", "password_file", "ssh_key_file")
+"""The settings whose files must be encrypted secrets."""
 _REGISTRY: Final = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+)(:\d+)?|[\w-]+:\d+", re.ASCII)
 
 Table = dict[str, Any]
@@ -82,7 +84,7 @@ class FolderSettings:
     def names(self) -> frozenset[str]:
         """The settings and tables that the folder or the install decides, such as `resync_s` and `notify.team`."""
         tables = (f"{kind}.{name}" for kind, value in self.document.items() for name, _ in _tables(value))
-        return frozenset((*self.document, *tables, *_DECIDED, "cluster", "clusters", f"clusters.{self.name}"))
+        return frozenset((*self.document, *tables, *_SET_BY_INSTALL, "cluster", "clusters", f"clusters.{self.name}"))
 
     @property
     def alert_receivers(self) -> list[str]:
@@ -91,7 +93,10 @@ class FolderSettings:
         return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
 
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
-        """`address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite."""
+        """The settings file and the secrets of one manager's server.
+
+        `address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite.
+        """
         identity = {"name": self.name, "id": self.id} if self.source else {"name": self.name}
         document = {
             **self.document,
@@ -109,19 +114,26 @@ class FolderSettings:
 
 
 def _toml(value: object) -> str:
-    """TOML reads JSON's numbers, strings and lists of strings, except for a raw DEL."""
+    """A value as inline TOML. TOML reads JSON's numbers, strings and lists of strings, except for a raw DEL."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{_toml(key)} = {_toml(value[key])}" for key in sorted(value)) + "}"
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
 def read_settings(folder: Folder, secrets: Secrets) -> FolderSettings:
-    """Raises InvalidError with every fault. No secret is written to a disk."""
+    """Read and check the folder's skep.toml, with the files and secrets that it names.
+
+    Raises InvalidError with every fault. No secret is written to a disk.
+    """
     return _Reader(folder, secrets).read()
 
 
 class _Reader:
-    """No message quotes a value, because any of them may be a misplaced password."""
+    """Reads skep.toml once, and collects all its faults.
+
+    A *place* is a setting's dotted path, such as `notify.ops.url_file`. It is also the name that the setting's file
+    gets on the servers. No message quotes a value, because any of them may be a misplaced password.
+    """
 
     def __init__(self, folder: Folder, secrets: Secrets) -> None:
         self._name = folder.marker.name
@@ -144,15 +156,16 @@ class _Reader:
         if self._faults:
             raise InvalidError(self._faults)
         for place, table, key in named:
-            table[key] = place
+            table[key] = place  # on a server, the file lies beside skep.toml under this name
         repositories = read_repositories(document.get("repositories", {}), self._config, [])
         source = read_source(document.get("source"), self._config, [], lambda path: files[path.name])
-        files |= {AGE_KEY_FILE: self._secrets.key.text.encode()} if source else {}
+        if source:
+            files[AGE_KEY_FILE] = self._secrets.key.text.encode()
         options = source.options if source else None
         marker = self._secrets.folder.marker
         return FolderSettings(self._name, repositories, repository_secrets, document, files, options, marker.id)
 
-    def _fault(self, place: str, message: str) -> None:
+    def _add_fault(self, place: str, message: str) -> None:
         self._faults.append(Fault(message, place, str(self._config)))
 
     def _check_as_server(self, contents: Mapping[Path, bytes]) -> None:
@@ -181,9 +194,9 @@ class _Reader:
                 parsed = load_pem_private_key(pem, None) if is_key else load_pem_x509_certificates(pem)[0]
                 public[name] = parsed.public_key()
             except (ValueError, TypeError, UnsupportedAlgorithm):
-                self._fault(name, f"must be {'a key without a passphrase' if is_key else 'a certificate'}, in PEM")
+                self._add_fault(name, f"must be {'a key without a passphrase' if is_key else 'a certificate'}, in PEM")
         if {"tls_cert", "tls_key"} <= public.keys() and public["tls_cert"] != public["tls_key"]:
-            self._fault("tls_key", "is not the key of tls_cert")
+            self._add_fault("tls_key", "is not the key of tls_cert")
 
     def _check_source_login(self, files: Mapping[str, bytes]) -> None:
         checks: dict[str, tuple[Callable[[bytes], object], str]] = {
@@ -195,32 +208,35 @@ class _Reader:
             try:
                 load(pem_text(files[place]).encode())
             except (ValueError, TypeError, UnsupportedAlgorithm):
-                self._fault(place, rule)
+                self._add_fault(place, rule)
 
     # --- Settings that an installation cannot have
 
     def _refuse_decided(self) -> None:
-        for key in _DECIDED:
+        """Report the settings that an installation's skep.toml must not have."""
+        for key in _SET_BY_INSTALL:
             if self._document.pop(key, None) is not None:
-                self._fault(key, "`skep install` decides this setting: remove it")
+                self._add_fault(key, "`skep install` decides this setting: remove it")
         with suppress(ValueError):
             host, port = listen_address(str(self._document.get("tls_listen")))
             if host not in ("", "0.0.0.0", "::", "127.0.0.1", "::1", "localhost"):
-                self._fault("tls_listen", f'all servers get this setting, so omit the host: ":{port}"')
+                self._add_fault("tls_listen", f'all servers get this setting, so omit the host: ":{port}"')
         for name, table in _tables(self._document.get("notify")):
             if "secret" in table:
-                self._fault(f"notify.{name}.secret", _use_secret("secret_file"))
+                self._add_fault(f"notify.{name}.secret", _use_secret("secret_file"))
         for name, table in _tables(self._document.get("repositories")):
             if "files" in table:
-                self._fault(f"repositories.{name}.files", "is for plain Engines: use `secrets`, with names in secrets/")
+                self._add_fault(
+                    f"repositories.{name}.files", "is for plain Engines: use `secrets`, with names in secrets/"
+                )
 
     def _check_cluster(self, name: str, table: Table) -> None:
         if name != self._name:
-            self._fault(f"clusters.{name}", f"an installation has one cluster, and this one is called {self._name}")
+            self._add_fault(f"clusters.{name}", f"an installation has one cluster, and this one is called {self._name}")
             table.clear()
-        for key in _WAYS_TO_ENGINES:
+        for key in _ENGINE_ACCESS_SETTINGS:
             if table.pop(key, None) is not None:
-                self._fault(f"clusters.{name}.{key}", "the servers reach the hosts of machines.yaml: remove it")
+                self._add_fault(f"clusters.{name}.{key}", "the servers reach the hosts of machines.yaml: remove it")
         if not table:
             del self._document["clusters"][name]
 
@@ -241,31 +257,34 @@ class _Reader:
         if path.parent == Path("secrets") and path.suffix == ".age":
             return self._secret(place, path.stem)
         if key in _PRIVATE:
-            self._fault(place, _use_secret(key))
+            self._add_fault(place, _use_secret(key))
         elif not (isinstance(value, str) and value.isprintable()) or str(path).startswith(("/", "~", "../")):
-            self._fault(place, 'must be a path inside the folder, such as "secrets/NAME.age"')
+            self._add_fault(place, 'must be a path inside the folder, such as "secrets/NAME.age"')
         else:
             try:
                 return (self._config.parent / path).read_bytes()
             except OSError as error:
-                self._fault(place, f'the file cannot be read: {error.strerror}. For a secret, write "secrets/NAME.age"')
+                self._add_fault(
+                    place, f'the file cannot be read: {error.strerror}. For a secret, write "secrets/NAME.age"'
+                )
         return b""
 
     def _secret(self, place: str, name: str) -> bytes:
-        """Empty after a fault."""
+        """The value of the secret that the setting at `place` names. Empty after a fault."""
         if name == STORE_KEY:
-            self._fault(place, "the store's key has no other use: name another secret")
+            self._add_fault(place, "the store's key has no other use: name another secret")
         elif name not in (names := self._secrets.names()):
             # The value is not repeated: it may be the password itself.
             missing = f"its value names no secret. secrets/ has: {', '.join(sorted(names))}"
-            self._fault(place, f"{missing}. To add one, run `skep secret set NAME`")
+            self._add_fault(place, f"{missing}. To add one, run `skep secret set NAME`")
         else:
             try:
-                if (content := self._secrets.get(name)).strip() and len(content) <= SECRET_BYTES_MAX:
+                content = self._secrets.get(name)
+                if content.strip() and len(content) <= SECRET_BYTES_MAX:
                     return content
-                self._fault(place, f"the secret {name} must not be empty, and must be smaller than 500 KiB")
+                self._add_fault(place, f"the secret {name} must not be empty, and must be smaller than 500 KiB")
             except SkepError as error:
-                self._fault(place, str(error))
+                self._add_fault(place, str(error))
         return b""
 
     def _store_key(self) -> bytes:
@@ -291,9 +310,10 @@ class _Reader:
     # --- Registries
 
     def _logins(self) -> dict[str, bytes]:
+        """Take `[registries]` out of the document, and return Docker's file of logins for it, if any."""
         tables = self._document.pop("registries", {})
         if not isinstance(tables, dict) or len(_tables(tables)) < len(tables):
-            self._fault("registries", 'must be tables: [registries."HOST"]')
+            self._add_fault("registries", 'must be tables: [registries."HOST"]')
         logins = {
             DOCKER_HUB if host in ("docker.io", "index.docker.io") else host: {"auth": self._login(host, table)}
             for host, table in _tables(tables)
@@ -301,19 +321,22 @@ class _Reader:
         return {LOGINS_FILE: json.dumps({"auths": logins}, sort_keys=True).encode()} if logins else {}
 
     def _login(self, host: str, table: Table) -> str:
+        """One registry's `USER:PASSWORD` in base64, as Docker stores it."""
         if not _REGISTRY.fullmatch(host):
-            self._fault("registries", 'name each one as images do, in quotes: [registries."ghcr.io"], or "docker.io"')
+            self._add_fault(
+                "registries", 'name each one as images do, in quotes: [registries."ghcr.io"], or "docker.io"'
+            )
             return ""
         place = f'registries."{host}"'
         username = table.get("username")
         for key in sorted(table.keys() - {"username", "password_file"}):
-            self._fault(f"{place}.{key}", "unknown setting; valid settings: username, password_file")
+            self._add_fault(f"{place}.{key}", "unknown setting; valid settings: username, password_file")
         if not (isinstance(username, str) and username.isprintable() and re.fullmatch(r"[^:\s]+", username)):
-            self._fault(f"{place}.username", "must be a name in quotes, without spaces or colons")
+            self._add_fault(f"{place}.username", "must be a name in quotes, without spaces or colons")
         try:
             password = decode(self._file(f"{place}.password_file", table.get("password_file"))).rstrip("\r\n")
         except ValueError:
-            self._fault(f"{place}.password_file", "the secret is not text")
+            self._add_fault(f"{place}.password_file", "the secret is not text")
             return ""
         return base64.b64encode(f"{username}:{password}".encode()).decode()
 

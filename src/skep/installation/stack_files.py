@@ -40,7 +40,10 @@ def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Ite
 
 
 def setup_of(folder: Folder, secrets: Secrets) -> dict[str, str]:
-    """Equals `Commit.setup` of a commit with the same machines and settings."""
+    """The digests of machines.yaml and skep.toml, by file name.
+
+    They equal `Commit.setup` of a commit with the same machines and settings.
+    """
     return setup_digests(_files(folder, secrets))
 
 
@@ -54,6 +57,7 @@ def _files(folder: Folder, secrets: Secrets) -> FolderFiles:
 
 
 def _read(folder: Folder, name: str) -> bytes:
+    """Read a file of the folder, up to one byte over the limit. A link must not lead out of the folder."""
     path = _real(folder.path / name)
     if not path.is_relative_to(_real(folder.path)):
         raise PermissionError(errno.EACCES, OUTSIDE)
@@ -62,18 +66,24 @@ def _read(folder: Folder, name: str) -> bytes:
 
 
 def _real(path: Path) -> Path:
-    """Unlike `Path.resolve`, it leaves a loop of links for `open` to report."""
+    """Resolve links. Unlike `Path.resolve`, this leaves a loop of links for `open` to report."""
     return Path(os.path.realpath(path))
 
 
 def secret_for(stack_file: str, path: str) -> bytes | None:
-    """`Host.secret` for a command. Its installation is around the working directory, or else around the stack file."""
+    """Decrypt `path` if it is a secret of an installation. This is the Compose reader's `Host.secret` for a command.
+
+    The installation is the one around the working directory, or else around the stack file.
+    """
     folder = Folder.find(Path()) or Folder.find(Path(stack_file).parent)
     return _secret(folder, Path(path), None) if folder else None
 
 
 def _secret(folder: Folder, path: Path, secrets: Secrets | None) -> bytes | None:
-    """The path decides, so that a damaged file is an error and never a value."""
+    """Decrypt an age file in the folder's `secrets/`. Returns None for any other path.
+
+    The path decides, so that a damaged file is an error and never a value.
+    """
     if path.suffix != SUFFIX or _real(path.parent) != _real(folder.secrets_path):
         return None
     return stack_secret(path.stem, (secrets or Secrets.unlock(folder)).get)

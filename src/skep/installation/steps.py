@@ -24,7 +24,10 @@ from skep.specs.endpoints import SshTarget, ssh_endpoint
 POLL_S = 2.0
 
 PLACEMENT_POLLS = 45
-"""For 90 s. The leader takes a rebuilt host for healthy until the Swarm misses its node."""
+"""How often to check that the hosts have their roles: for 90 s.
+
+The leader takes a rebuilt host for healthy until the Swarm misses its node.
+"""
 
 
 async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
@@ -39,14 +42,20 @@ async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) ->
 
 
 def logins_to_record(marker: Marker, survey: InstallationSurvey, targets: Mapping[str, SshTarget]) -> dict[str, str]:
-    """The marker's `hosts`. A host that has never answered has nothing of skep's."""
+    """The logins that the marker must keep in its `hosts`, by address.
+
+    A host that has never answered has nothing of skep's, and is left out.
+    """
     touched = {*addresses(survey.hosts), *(survey.silent.keys() & marker.hosts.keys())}
     return {address: ssh_endpoint(target) for address, target in targets.items() if address in touched}
 
 
 @dataclass
 class Steps:
-    """`hosts` are locked. `targets` are this computer's logins to them."""
+    """Runs the steps of one install in order, with a method for each kind of `Act`.
+
+    `hosts` are locked. `targets` are this computer's logins to them. `archives` are the packed programs.
+    """
 
     folder: Folder
     settings: FolderSettings
@@ -60,7 +69,7 @@ class Steps:
     def __post_init__(self) -> None:
         self._states = {state.address: state for state in self.survey.hosts}
         self._known = (*self._states, *self.survey.silent)
-        self._tell = self.outside.console.progress
+        self._report = self.outside.console.progress
 
     async def run(self) -> None:
         as_a_whole = {
@@ -87,9 +96,9 @@ class Steps:
             Act.MOVE: self._move,
             Act.VERIFY: self._verify,
         }
-        first = next((step for step in self.plan.steps if step.act in (*STARTS, Act.RETIRE)), None)
+        first_disruption = next((step for step in self.plan.steps if step.act in (*STARTS, Act.RETIRE)), None)
         for step in self.plan.steps:
-            if step is first and (servers := answering(self.survey)):
+            if step is first_disruption and (servers := answering(self.survey)):
                 self.outside.leader.announce([self.targets[address] for address in servers])
             if step.act in as_a_whole:
                 await as_a_whole[step.act](step)
@@ -97,7 +106,10 @@ class Steps:
                 await on_all(step.hosts, partial(for_each_host[step.act], step))
 
     def require_lock(self) -> None:
-        """The API knows no lock. One host's is enough, because another install needs those of all that answer."""
+        """Raise RefusedError if this install has lost the locks of all listed hosts.
+
+        The API knows no lock. One host's is enough, because another install needs those of all that answer.
+        """
         if not any(self.hosts[address].has_lock() for address in addresses(self.survey.listed)):
             raise RefusedError("this command has lost its lock, for example while your computer slept. Run it again")
 
@@ -107,9 +119,12 @@ class Steps:
     # --- The records
 
     async def _stamp(self, step: InstallStep) -> None:
-        """The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed.
+        """Raise the serial, and record it in the folder's marker and then on the hosts.
 
-        It forgets its Swarm last. Until the hosts know of a rebuild, only that record keeps a plain install away.
+        The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed.
+
+        The folder forgets its Swarm last. Until the hosts know of a rebuild, only that record keeps a plain install
+        away.
         """
         marker = self.folder.marker
         survey = self.survey
@@ -129,12 +144,13 @@ class Steps:
             self.folder.save_marker(replace(self.folder.marker, swarm_id=""))
 
     async def end_rebuild(self) -> None:
-        """Let plain installs in again."""
+        """Stamp the hosts as no longer rebuilding, which lets plain installs in again."""
         marker = self.folder.marker
         stamp = Stamp(marker.id, marker.serial, self.survey.wanted.stamp.version, marker.change)
         await on_all(addresses(self.survey.listed), lambda address: self.hosts[address].stamp(stamp))
 
     async def _record_swarm(self) -> None:
+        """Save the Swarm's ID in the marker, unless that has one."""
         if not self.folder.marker.swarm_id:
             await on_all(addresses(self.survey.managers), self._examine)
             found = max(state.swarm.id for state in self._states.values())
@@ -143,12 +159,15 @@ class Steps:
     # --- Keys
 
     async def _grant(self, _: InstallStep) -> None:
+        """Make the managers' missing SSH keys, and have all hosts accept them."""
+
         async def make_key(address: str) -> None:
-            self._tell(address, "making its SSH key")
+            self._report(address, "making its SSH key")
             self._states[address] = replace(self._states[address], key=await self.hosts[address].make_key())
 
         owners = key_owners(self.survey)
-        await on_all(addresses(s for s in self._states.values() if s.address in owners and not s.key), make_key)
+        keyless = (state for state in self._states.values() if state.address in owners and not state.key)
+        await on_all(addresses(keyless), make_key)
         await self._set_access(owners, self._known)
 
     async def _set_access(self, managers: Collection[str], reached: Collection[str]) -> None:
@@ -159,7 +178,7 @@ class Steps:
         async def update(address: str) -> None:
             state = self._states[address]
             if state.authorized != keys:
-                self._tell(address, "updating the managers' keys")
+                self._report(address, "updating the managers' keys")
                 await self.hosts[address].authorize(keys)
             if address in managers and state.logins != logins:
                 await self.hosts[address].set_logins(logins)
@@ -177,61 +196,67 @@ class Steps:
     async def _upload(self, _: InstallStep, address: str) -> None:
         state = self._states[address]
         if not state.has_python:
-            self._tell(address, "installing Python")
+            self._report(address, "installing Python")
         await self.hosts[address].install_python()  # also completes a python3-minimal, which a failed apt may leave
-        self._tell(address, "uploading skep")
+        self._report(address, "uploading skep")
         await self.hosts[address].upload(self.survey.wanted.build, self.archives[platform_of(state)])
 
     async def _install_git(self, _: InstallStep, address: str) -> None:
-        self._tell(address, "installing git")
+        self._report(address, "installing git")
         await self.hosts[address].install_git()
 
     async def _remove_source(self, _: InstallStep, address: str) -> None:
-        self._tell(address, "removing the installation's key")
+        self._report(address, "removing the installation's key")
         await self.hosts[address].remove_source()
 
     async def _check(self, step: InstallStep, address: str) -> None:
-        self._tell(address, "checking the program and its settings")
+        """Write the new settings beside the running ones, and have the new program check them."""
+        self._report(address, "checking the program and its settings")
         is_shared = step.store is StoreKind.SWARM
         files = self.settings.server_files(address, is_shared=is_shared, controller=self.survey.controller).files
         await self.hosts[address].prepare(self.survey.setup(address, step.store), files)
 
     async def _back_up(self, _: InstallStep, address: str) -> None:
-        self._tell(address, f"saved skep's state in {await self.hosts[address].back_up()}")
+        path = await self.hosts[address].back_up()
+        self._report(address, f"saved skep's state in {path}")
 
     async def _try_backup(self, step: InstallStep, address: str) -> None:
         try:
             await self._back_up(step, address)
         except RejectedError as error:
-            self._tell(address, f"repairing without a backup: {error}")
+            self._report(address, f"repairing without a backup: {error}")
 
     async def _revive(self, step: InstallStep, address: str) -> None:
-        self._tell(address, "starting the server")
+        """Start the server with its new setup, without waiting for it."""
+        self._report(address, "starting the server")
         await self.hosts[address].switch(self.survey.setup(address, step.store))
 
     async def _switch(self, step: InstallStep, address: str) -> None:
+        """Start the server with its new setup and wait for it. If it does not come up, go back to the last one."""
         try:
             await self._revive(step, address)
             await self._wait(address)
         except RejectedError as error:
-            raise RejectedError(f"{error}\n{await self._go_back(address)}") from error
+            outcome = await self._go_back(address)
+            raise RejectedError(f"{error}\n{outcome}") from error
 
     async def _wait(self, address: str) -> None:
-        self._tell(address, f"the server is up, as {(await self.hosts[address].wait_until_up()).role}")
+        view = await self.hosts[address].wait_until_up()
+        self._report(address, f"the server is up, as {view.role}")
 
     async def _go_back(self, address: str) -> str:
-        """Returns the outcome, for the user."""
+        """Return to the previous program and settings, and describe the outcome for the user."""
         try:
             if not await self.hosts[address].go_back():
                 return f"Mend the cause on {address}, and run `skep install` again."
-            self._tell(address, "going back to the previous program and settings")
+            self._report(address, "going back to the previous program and settings")
             await self._wait(address)
         except SkepError as error:
             return f"The previous program and settings did not come up either: {error}"
         return f"{address} is back on its previous program and settings. The remaining servers were not touched."
 
     async def _move(self, step: InstallStep, address: str) -> None:
-        self._tell(address, "moving the store into the Swarm")
+        self._report(address, "moving the store into the Swarm")
         await self.hosts[address].move_store(self.survey.setup(address, step.store))
         await self._wait(address)
 
@@ -239,9 +264,10 @@ class Steps:
         await self.hosts[address].wait_until_up()
 
     async def _reset(self, _: InstallStep, address: str) -> None:
-        self._tell(address, "removing the server, which has no Swarm")
+        """Remove a server that has no Swarm. Its state is renamed, not deleted."""
+        self._report(address, "removing the server, which has no Swarm")
         if folder := await self.hosts[address].set_state_aside():
-            self._tell(address, f"its state and backups are now in {folder}")
+            self._report(address, f"its state and backups are now in {folder}")
         await self.hosts[address].remove_server()
         await self._examine(address)
 
@@ -264,30 +290,37 @@ class Steps:
                 raise
             await self._record_swarm()
             await on_all(waiting, self._examine)
-            if not (waiting := [address for address in waiting if not self._is_placed(address)]):
+            waiting = [address for address in waiting if not self._is_placed(address)]
+            if not waiting:
                 return
-            self._tell("", f"waiting for the leader to place {', '.join(waiting)}")
+            self._report("", f"waiting for the leader to place {', '.join(waiting)}")
             await asyncio.sleep(POLL_S)
         raise RejectedError(f"the Swarm has not given {', '.join(waiting)} the listed role. See `skep status`")
 
     def _is_placed(self, address: str) -> bool:
+        """Whether the host is in the installation's Swarm, with its listed role."""
         swarm = self._states[address].swarm
         return swarm.membership is self.survey.role_of(address) and swarm.id == self.folder.marker.swarm_id
 
     async def _retire(self, step: InstallStep) -> None:
-        """A server goes while its host is still a manager, so that it can hand over the lead."""
+        """Remove the servers of former managers, revoke their keys, and check that the others are up.
+
+        A server goes while its host is still a manager, so that it can hand over the lead.
+        """
         for address in step.hosts:
-            self._tell(address, "removing the server, with its key and secrets")
+            self._report(address, "removing the server, with its key and secrets")
             await self.hosts[address].remove_server()
         await self._set_access(self.survey.wanted.managers, self._known)
         await on_all(addresses(self.survey.managers), partial(self._verify, step))
 
     async def _release(self, step: InstallStep) -> None:
+        """Remove skep from the hosts that machines.yaml has dropped, and forget them."""
+
         async def release(address: str) -> None:
             await self._examine(address)
             if self._states[address].swarm.id:
-                self._tell(address, "warning: it still is in a Swarm. To end that, run `docker swarm leave` on it")
-            self._tell(address, "removing the managers' keys")
+                self._report(address, "warning: it still is in a Swarm. To end that, run `docker swarm leave` on it")
+            self._report(address, "removing the managers' keys")
             await self.hosts[address].remove()
 
         wanted = self.survey.wanted

@@ -12,6 +12,7 @@ from skep.model.installation import HostState
 from skep.specs.endpoints import SshTarget
 
 Connect = Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
+"""Opens the hosts at these logins, by address, for the length of a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,10 @@ class Preview:
 
 
 class Leader(Protocol):
-    """The API, through any of `servers`. Calls block. Hosts that are `skipped` are neither added nor awaited."""
+    """The leading server's API, reached through any of `servers`.
+
+    Calls block. Hosts that are `skipped` are neither added nor awaited.
+    """
 
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
@@ -67,21 +71,24 @@ class Leader(Protocol):
 
 
 class Console(Protocol):
-    """The user."""
+    """The user's terminal: the plan, the question and the progress."""
 
     def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:
         """Print the plan."""
 
     def confirm(self, otherwise: str = ...) -> None:
-        """Raises a SkepError unless the user agrees. It begins with `otherwise`."""
+        """Ask the user to go ahead, and raise a SkepError otherwise. Its message begins with `otherwise`."""
 
     def progress(self, address: str, text: str) -> None:
-        """The address is empty for this computer."""
+        """Report the work on a host. The address is empty for this computer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """`holder` names this user and computer in the lock."""
+    """Everything outside the folder that an install uses.
+
+    `holder` names this user and computer in the lock.
+    """
 
     connect: Connect
     leader: Leader

@@ -1,4 +1,4 @@
-"""The course of `skep uninstall`: save a backup, and remove the servers and their keys. The Swarm runs on."""
+"""Runs `skep uninstall`: saves a backup, and removes the servers and their keys. The Swarm runs on."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -22,7 +22,10 @@ CONSEQUENCES = (
 
 @dataclass
 class Uninstaller:
-    """One run. `open_work` asks a server for the work that would stay half done. `backup` is None to save none."""
+    """One run of `skep uninstall`.
+
+    `open_work` asks a server for the work that would stay half done. `backup` is the file to save, or None for none.
+    """
 
     visit: Visit
     console: Console
@@ -33,17 +36,17 @@ class Uninstaller:
     is_dry: bool = False
 
     async def run(self) -> bool:
-        """Returns whether a host had anything to remove. Raises a SkepError if a host was skipped."""
+        """Uninstall, and return whether a host had anything to remove. Raises a SkepError if a host was skipped."""
         async with self.visit as visit:
             await visit.add_listed()
             await visit.add_unlisted()
             if visit.own:
-                _refuse([*self._obstacles(), *self._work()])
-                self.console.show({"Hosts": list(self._plan())}, [*CONSEQUENCES, *self._remains()])
+                _refuse([*self._obstacles(), *self._work_obstacles()])
+                self.console.show({"Hosts": list(self._plan())}, [*CONSEQUENCES, *self._state_notes()])
             if visit.own and not self.is_dry:
                 self.console.confirm()
                 await self._back_up()
-                _refuse(self._work())  # a schedule may have come due during the question
+                _refuse(self._work_obstacles())  # a schedule may have come due during the question
                 await self._remove()
         if visit.silent:
             skipped = (f"skipped {about(address, why)}" for address, why in visit.silent.items())
@@ -53,11 +56,12 @@ class Uninstaller:
 
     @property
     def _servers(self) -> list[HostState]:
-        """The leader first, then the others that are up."""
+        """The hosts that have a server: the leader first, then the others that are up."""
         servers = (host for host in self.visit.own if host.setup)
         return sorted(servers, key=lambda host: (not leads(host), not host.is_up))
 
     def _obstacles(self) -> Iterator[str]:
+        """The reasons to refuse that the folder and the hosts give."""
         hosts = self.visit.own
         marker = self.visit.folder.marker
         if not self.overwrite:
@@ -75,12 +79,14 @@ class Uninstaller:
             yield f"no backup can be saved while {', '.join(sorted(absent))} is silent. To go without, add --no-backup"
 
     def _is_other_site(self) -> bool:
+        """Whether the folder lists none of the stamped hosts, or records another Swarm than a server's."""
         folder = self.visit.folder
         recorded = folder.marker.swarm_id
         is_listed = any(host.address in addresses(self.visit.own) for host in folder.hosts())
         return any(not is_listed or (recorded and host.swarm.id not in ("", recorded)) for host in self._servers)
 
-    def _work(self) -> list[str]:
+    def _work_obstacles(self) -> list[str]:
+        """The reasons to refuse that the server's unfinished work gives."""
         if self.force or not self._servers or not self._servers[0].is_up:
             return []
         work = self.open_work(self.visit.targets[self._servers[0].address])
@@ -93,7 +99,8 @@ class Uninstaller:
         yield f"remove the managers' keys: {named(self.visit.own)}"
         yield from (f"skip {about(address, why)}" for address, why in self.visit.silent.items())
 
-    def _remains(self) -> Iterator[str]:
+    def _state_notes(self) -> Iterator[str]:
+        """The notes on where skep's state stays afterwards."""
         if keepers := [host for host in self._servers if store_of(host) is StoreKind.SQLITE]:
             yield f"skep's state stays in /var/lib/skep on {named(keepers)}. `skep install --adopt` continues with it."
         elif self._servers:
@@ -101,8 +108,11 @@ class Uninstaller:
             yield "The backups of it that installs have made in /var/lib/skep/backups are removed."
 
     async def _back_up(self) -> None:
+        """Save a backup from the first server that can make one. Raises RefusedError if all fail."""
+        if not self.backup:
+            return
         errors = []
-        for address in addresses(self._servers) if self.backup else ():
+        for address in addresses(self._servers):
             try:
                 await self.visit.hosts[address].back_up(self.backup)
             except SkepError as error:
@@ -114,7 +124,10 @@ class Uninstaller:
             _refuse([*errors, "To go without a backup, add --no-backup"])
 
     async def _remove(self) -> None:
-        """The leader's server goes last, so that no other takes over. The keys outlast all servers."""
+        """Remove the servers, and then the managers' keys.
+
+        The leader's server goes last, so that no other takes over. The keys outlast all servers.
+        """
 
         async def remove_server(address: str) -> None:
             self.console.progress(address, "removing the server")

@@ -13,7 +13,10 @@ from skep.specs.endpoints import SshTarget
 
 
 class Visit(AsyncExitStack):
-    """Keeps the logins and locks until its block ends. Each address of `targets` has a state or an error."""
+    """One command's logins to the hosts, their locks, and the states that it has read.
+
+    It keeps the logins and locks until its block ends. Each address of `targets` has a state or an error.
+    """
 
     def __init__(self, folder: Folder, connect: Connect, holder: str, *, locks: bool) -> None:
         super().__init__()
@@ -47,21 +50,22 @@ class Visit(AsyncExitStack):
 
     @property
     def silent(self) -> dict[str, str]:
-        """The texts of the errors, in the folder's order."""
+        """The hosts that could not be examined, with the texts of their errors, in the folder's order."""
         return {address: str(self.errors[address]) for address in self.targets if address in self.errors}
 
     async def _add(self, targets: Mapping[str, SshTarget]) -> None:
+        """Connect to the hosts that are new to this visit, lock them if it locks, and examine them."""
         for address, target in targets.items():
-            if address not in self.targets and (heir := self._heir_of(address, target)):
+            if address not in self.targets and (owner := self._current_owner(address, target)):
                 self.targets[address] = target
-                self.errors[address] = UnavailableError(f"its login now leads to {heir}")
+                self.errors[address] = UnavailableError(f"its login now leads to {owner}")
         if new := {address: target for address, target in targets.items() if address not in self.targets}:
             self.targets |= new
             self.hosts |= await self.enter_async_context(self._connect(new))
             await on_all(new, lambda address: self._examine(address, locks=self._locks))
 
-    def _heir_of(self, address: str, target: SshTarget) -> str:
-        """The visited host that has this address or login now, if any. A second visit would meet the own lock."""
+    def _current_owner(self, address: str, target: SshTarget) -> str:
+        """The visited host that has this address or login now, or "". A second visit would meet its own lock."""
         for other, state in self.states.items():
             login = self.targets[other]
             if address in state.addresses or (login.host, login.port) == (target.host, target.port):
@@ -78,7 +82,10 @@ class Visit(AsyncExitStack):
             self.errors[address] = error
 
     def _is_current(self, state: HostState) -> bool:
-        """A manager that has missed an install may know hosts that have left since."""
+        """Whether the host has this installation's stamp, with the folder's serial or a higher one.
+
+        A manager that has missed an install may know hosts that have left since.
+        """
         stamp = state.stamp
         marker = self.folder.marker
         return stamp is not None and stamp.installation == marker.id and stamp.serial >= marker.serial

@@ -25,7 +25,10 @@ from skep.specs.endpoints import SshTarget
 
 @dataclass
 class ApiLeader:
-    """Implements Leader. The logins last until `close`."""
+    """Implements `Leader` with requests to the servers, over SSH. The logins last until `close`.
+
+    `_told` has the lines of the stacks' plan, which a deploy does not print again.
+    """
 
     machines: Machines
     settings: FolderSettings
@@ -47,7 +50,8 @@ class ApiLeader:
             client.close()
 
     def _client(self, servers: Sequence[SshTarget]) -> Client:
-        if (key := frozenset(servers)) not in self._clients:
+        key = frozenset(servers)
+        if key not in self._clients:
             client = installed_servers(servers)
             self._clients[key] = client
             client.on_stale = reject_stale
@@ -92,7 +96,7 @@ class ApiLeader:
         )
 
     def _unfinished(self, client: Client) -> list[str]:
-        """The work that needs no step."""
+        """The plan's lines for work that an install would do without any step on a host."""
         try:
             record = [] if is_recorded(client, self.build) else ["record the servers of an interrupted install"]
             return [*record, *self.machines.late(client)]
@@ -130,9 +134,8 @@ class ApiLeader:
         self.handover.pause_if_new(client)
         self.handover.hold(client, expect)
         if self.handover.has_stacks:
-            failures += dict.fromkeys(
-                deliver_repositories(client, self.settings, may_create=not self.rebuilder).values()
-            )
+            unopened = deliver_repositories(client, self.settings, may_create=not self.rebuilder)
+            failures += dict.fromkeys(unopened.values())
         elif self.rebuilder:
             self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
         else:
@@ -146,12 +149,17 @@ class ApiLeader:
             raise CommandError("\n".join(failures))
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
-        """A stack may serve a repository. So one that did not open is tried again, before the stacks that use it."""
+        """Deliver the repositories and the stacks, and return the failures.
+
+        A stack may serve a repository. So a repository that did not open is tried again after the first deploys, before
+        the stacks that use it.
+        """
         names = {stack.spec.name for stack in self.stacks}
         unopened = deliver_repositories(client, self.settings)
         held = self._held_back(unopened)
         failures = self._deploy(client, held, require_lock)
-        if unopened and (tried := names - held):
+        tried = names - held
+        if unopened and tried:
             require_lock()
             unopened = deliver_repositories(client, self.settings)
             if freed := held - self._held_back(unopened):
@@ -166,11 +174,13 @@ class ApiLeader:
         return failures
 
     def _held_back(self, unopened: Collection[str]) -> set[str]:
+        """The stacks that must not be deployed while these repositories do not open."""
         repositories = self.settings.repositories
         networks = {name: repositories[name].network for name in repositories if name in unopened}
         return held_back([stack.spec for stack in self.stacks], networks)
 
     def _deploy(self, client: Client, skipped: Collection[str], require_lock: Callable[[], None]) -> list[str]:
+        """Deploy the stacks that are not `skipped`, and return the failures."""
         try:
             deliver_stacks(
                 client,

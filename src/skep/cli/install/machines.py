@@ -32,7 +32,11 @@ OUTAGE_S = 60.0
 
 
 class Machines:
-    """The groups of the installation `name`. `tell` gets a host's address or a group's key, and its progress."""
+    """Plans, applies and awaits the groups of the installation `name`.
+
+    `tell` gets a host's address or a group's key, and its progress. Hosts that are `skipped` did not answer or are not
+    ready. Those that are `staying` are old managers that keep their role until the new servers run.
+    """
 
     def __init__(self, name: str, file: parse.SourceFile, tell: Callable[[str, str], None], *, adopt: bool) -> None:
         self._name = name
@@ -43,7 +47,7 @@ class Machines:
         self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
 
     def check_names(self, client: Client, known: Collection[str]) -> None:
-        """Raises RefusedError if the store has these hosts in another cluster, or in a group that the file lacks."""
+        """Raise RefusedError if the store has these hosts in another cluster, or in a group that the file lacks."""
         listed = client.get("/v1/nodes")
         nodes = [node for node in listed["nodes"] if node["address"] in known]
         clusters = {node["cluster"] for node in nodes}
@@ -78,21 +82,23 @@ class Machines:
             ) from error
 
     def plan(self, client: Client, skipped: Collection[str]) -> list[str]:
-        """No lines if the leader has nothing to do."""
+        """The leader's plan for the groups, as lines. Empty if it has nothing to do."""
         plans = post_files(client, "/v1/plan", {"files": self._files(client, skipped, ()), "adopt": self._adopt})
         return [line for plan in plans if plan["change"] != "unchanged" or plan["actions"] for line in _lines(plan)]
 
     def apply(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> None:
-        """Raises CommandError unless all hosts but the `skipped` were seen in their places."""
+        """Apply the groups, and wait. Raises CommandError unless all hosts but the `skipped` were seen in place."""
 
         def send() -> Any:
             files = self._files(client, skipped, staying)
             return post_files(client, "/v1/apply", {"files": files, "adopt": self._adopt, "why": WHY})
 
         changes = next(self._poll(client, send, OUTAGE_S))
-        for change in () if staying else changes:  # the notes on an interim list would mislead
-            for note in change["notes"] if change["change"] != "unchanged" else ():
-                self._tell(change["key"], note)
+        if not staying:  # the notes on an interim list would mislead
+            for change in changes:
+                if change["change"] != "unchanged":
+                    for note in change["notes"]:
+                        self._tell(change["key"], note)
         if faults := self._wait(client, goals(changes), skipped):
             raise CommandError(
                 "\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."])
@@ -128,8 +134,9 @@ class Machines:
         return poll(client, read, lambda text: self._tell("", text), outage_s=OUTAGE_S, deadline_s=deadline_s)
 
     def _wait(self, client: Client, wanted: Sequence[Goal], skipped: Collection[str]) -> list[str]:
-        """Returns the faults of the groups that did not get ready."""
-        began_s = active_s = time.monotonic()
+        """Wait until the groups are ready, fail for good, or stall. Returns the faults of those that are not ready."""
+        began_s = time.monotonic()
+        active_s = began_s
         faults: list[str] = []
         for views in self._poll(client, lambda: _views(client), WAIT_S):
             now_s = time.monotonic()
@@ -153,7 +160,10 @@ class Machines:
         return faults
 
     def _show(self, view: View, skipped: Collection[str]) -> None:
-        for member in view["members"] if view["observedGeneration"] >= view["generation"] else ():
+        """Report each member's progress, once the server has seen the group's newest spec."""
+        if view["observedGeneration"] < view["generation"]:
+            return
+        for member in view["members"]:
             is_ready = member["health"] == "healthy" and member["current"]
             text = member["doing"] or (f"ready as a {view['role'] or 'machine'}" if is_ready else member["lastError"])
             if text and member["slot"] not in skipped:
@@ -184,7 +194,10 @@ def _views(client: Client) -> Mapping[str, View]:
 
 
 def _stored_hosts(client: Client) -> set[str]:
-    """From the specs, because a new leader shows no members yet. A host that is left out would be drained."""
+    """The addresses in the groups that the server has stored.
+
+    They come from the specs, because a new leader shows no members yet. A host that is left out would be drained.
+    """
     specs = (client.get(f"{_path(view)}/spec") for view in client.get("/v1/groups"))
     return {address for spec in specs for address in spec["Properties"]["Allocation"].get("LogicalIDs") or ()}
 

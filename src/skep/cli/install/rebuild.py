@@ -1,4 +1,4 @@
-"""The deliveries of `skep install --restore`: open the repositories, show the data's plan, and deploy behind it."""
+"""Rebuilds a site for `skep install --restore`: opens the repositories, plans the restores, and deploys the stacks."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -33,7 +33,11 @@ _REPEAT = "Mend the cause, and repeat this command. If a backup is at fault, add
 
 
 class Rebuilder:
-    """The volumes `empty` start without their data. Backups after `at_s` do not count. `pause` sets `is_paused`."""
+    """Deploys the folder's stacks on a new Swarm, with their volumes restored from backups.
+
+    The volumes `empty` start without their data. Backups after `at_s` do not count. `pause` sets `is_paused`. A *cover*
+    pairs a volume with a repository that backs it up.
+    """
 
     def __init__(
         self,
@@ -48,18 +52,17 @@ class Rebuilder:
         self._stacks = stacks
         self._console = console
         self._empty = sorted(empty)
-        specs = [stack.spec for stack in stacks]
-        self._specs = specs
+        self._specs = [stack.spec for stack in stacks]
         self._workloads = [
             workload_of(service, spec.name, spec.cluster, spec.resolve_image)
-            for spec in specs
+            for spec in self._specs
             for service in spec.contents.services
         ]
-        covers = covers_of(specs, self._workloads)
+        covers = covers_of(self._specs, self._workloads)
         self._covers = [cover for cover in covers if cover.volume not in empty]
         self._covered = sorted({cover.volume for cover in covers})
         self.is_paused = False
-        self._told: Collection[str] = ()
+        self._shown_gaps: Collection[str] = ()
         if unknown := [f"{name}{did_you_mean(name, self._covered)}" for name in empty if name not in self._covered]:
             raise CommandError(
                 "\n".join(f"--start-empty: no volume with a backup policy is named {text}" for text in unknown)
@@ -71,7 +74,7 @@ class Rebuilder:
         repositories = [*self._settings.repositories.values()]
         addresses = [name for node in nodes for name in (node.addr, node.hostname)]
         lost = [*map(str, gaps(Holdings(self._specs, self._workloads, repositories, addresses, self._covered)))]
-        self._told = lost
+        self._shown_gaps = lost
         data = [
             f"{cover.volume}: restore from repository {cover.repository}, unless a node has it"
             for cover in self._covers
@@ -99,19 +102,23 @@ class Rebuilder:
     def deliver(
         self, client: Client, require_lock: Callable[[], None], told: Collection[str] = (), **options: bool
     ) -> None:
-        """Raises CommandError unless all stacks were seen ready. Those that serve a repository come back first."""
+        """Restore and deploy all stacks. Those that serve a repository come back first.
+
+        Raises CommandError unless all stacks were seen ready.
+        """
         used = {cover.repository for cover in self._covers}
         left = {spec.name for spec in self._specs}
-        servers = {name: serving(self._settings.repositories[name], self._specs) for name in used}
+        serving_stacks = {name: serving(self._settings.repositories[name], self._specs) for name in used}
         try:
             self.pause(client)
             while left:
                 require_lock()
                 unopened = deliver_repositories(client, self._settings, may_create=False)
                 self._require_open(
-                    {name: unopened[name] for name in used & unopened.keys() if not servers[name] & left}
+                    {name: unopened[name] for name in used & unopened.keys() if not serving_stacks[name] & left}
                 )
-                due = left & {stack for name in unopened for stack in servers.get(name, ())} or left
+                serving_unopened = {stack for name in unopened for stack in serving_stacks.get(name, ())}
+                due = (left & serving_unopened) or left
                 say(*(f"warning: {error}" for name, error in unopened.items() if name not in used and due == left))
                 self._prepare(client, due)
                 skipped = {spec.name for spec in self._specs} - due
@@ -131,11 +138,13 @@ class Rebuilder:
             raise CommandError(f"{error}\n{_REPEAT}") from error
 
     def _require_open(self, errors: Mapping[str, str]) -> None:
+        """Raise CommandError if there are `errors` by repository, naming the volumes that need those."""
         if errors:
             volumes = {cover.volume for cover in self._covers if cover.repository in errors}
             raise CommandError("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
 
     def _prepare(self, client: Client, stacks: Collection[str]) -> None:
+        """Have the leader choose the backups for these stacks, show them, and ask before any is restored."""
         body = {
             "files": files_of(self._stacks),
             "stacks": sorted(stacks),
@@ -144,7 +153,7 @@ class Rebuilder:
         }
         self._console.progress("", "looking for the volumes and their backups")
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))
-        further = [gap for gap in plan["gaps"] if gap not in self._told]
+        further = [gap for gap in plan["gaps"] if gap not in self._shown_gaps]
         self._console.show({"Restore": plan["restores"], GAPS: further}, plan["notes"])
         if plan["restores"]:
             self._console.confirm("the Swarm runs, but these stacks were not deployed")

@@ -12,7 +12,10 @@ from skep.planner.installation.recovery import Recovery
 
 
 def recover_installation(manager: str, why: str, form: str, *, confirmed: bool) -> None:
-    """For the installation around the working directory. The JSON has the fields of the API's response."""
+    """Recover the Swarm of the installation around the working directory, or only preview that.
+
+    The JSON has the fields of the API's response.
+    """
     folder = Folder.open(None)
     holder = lock_holder("recover")
     visit = Visit(folder, connected, holder, locks=confirmed)

@@ -12,7 +12,7 @@ from skep.model.installed import RepositoryChange
 PATH = "/v1/installation/repositories"
 
 DELIVERY_S = 600.0
-"""For each repository, the leader may wait two minutes for each of two jobs, and twice for transfers."""
+"""The timeout for each repository. The leader may wait two minutes for each of two jobs, and twice for transfers."""
 
 _PLANNED = {
     RepositoryChange.ADD: "open it with its secrets, or create it",

@@ -13,7 +13,7 @@ SERVERS_PATH = "/v1/installation/servers"
 RESUME_SOURCE = "To follow the branch, check `skep source plan`, and run `skep source resume`."
 
 ANNOUNCE_S = 4.0
-"""Without a leader, a server would hold the request for 20 s."""
+"""The timeout of the announcement. Without a leader, a server would hold the request for 20 s."""
 
 
 def announce_install(client: Client) -> None:
@@ -23,13 +23,17 @@ def announce_install(client: Client) -> None:
 
 
 def expect_servers(client: Client, build: str, digests: Mapping[str, str], setup: Mapping[str, str]) -> None:
-    """`digests` are those of the settings of all managers, by address. Stores nothing if they are unchanged."""
+    """Record the build and the settings that the servers should run. Nothing is stored if they are unchanged.
+
+    `digests` are those of the settings of all managers, by address. `setup` has the digests of the folder's
+    machines.yaml and skep.toml, or is empty.
+    """
     body = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
     next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
 
 
 def is_recorded(client: Client, build: str) -> bool:
-    """False after an install that has ended before `expect_servers`."""
+    """Whether the leader expects this build. False after an install that has ended before `expect_servers`."""
     expected = client.get(SERVERS_PATH)
     return expected["build"] == build and not expected["installingSinceSeconds"]
 

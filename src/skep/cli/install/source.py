@@ -1,7 +1,8 @@
 """Hands the stacks over from `skep install` to the source, so that only one of them deploys at any time.
 
-A source that has never synced waits until the leader has the folder's `setup`. An install takes that away before it
-deploys, and sends it once the leader has read a branch that agrees with the folder.
+The *source* is the git branch from which the servers deploy. A source that has never synced waits until the leader
+has the folder's `setup`: the digests of machines.yaml and skep.toml. An install takes that away before it deploys,
+and sends it once the leader has read a branch that agrees with the folder.
 """
 
 import json
@@ -26,7 +27,7 @@ from skep.model.source import SourceOptions, SourceState, SyncAction
 from skep.specs.compose.folder import FolderStack
 
 RETRY_S = 15.0
-"""For a git server that the install has just deployed, or a change of leader."""
+"""How long to retry a read of the branch: for a git server that was just deployed, or a change of leader."""
 
 Expect = Callable[[Mapping[str, str]], None]
 """Records the servers, with this `setup`."""
@@ -43,7 +44,7 @@ _GOES_ON = (
 
 
 def source_of(client: Client) -> View | None:
-    """None if the server has no source, or is too old for one."""
+    """The source's view. None if the server has no source, or is too old for one."""
     try:
         return dict(client.get(PATH))
     except ServerRefusalError as refusal:
@@ -66,7 +67,10 @@ def ignore_warnings(folder: Path) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class SourcePlan:
-    """`is_settled`: the source's state was read, and it has nothing left to do."""
+    """The source's part of an install's plan.
+
+    `is_settled`: the source's state was read, and it has nothing left to do.
+    """
 
     lines: Sequence[str] = ()
     has_work: bool = False
@@ -75,7 +79,9 @@ class SourcePlan:
 
 @dataclass
 class Handover:
-    """`options` are the folder's. On a Swarm that `is_new`, which may be a copy, the source begins paused.
+    """Decides whether the install or the source deploys the stacks, and starts the source.
+
+    `options` are the folder's. On a Swarm that `is_new`, which may be a copy, the source begins paused.
 
     has_stacks: at the last look, the source had taken the stacks over.
     """
@@ -89,24 +95,28 @@ class Handover:
     # --- The plan
 
     def plan(self, client: Client | None, stacks: Sequence[FolderStack]) -> SourcePlan:
-        """No error of the server ends it, since the install may mend that first."""
+        """Describe what the install does to the source.
+
+        No error of the server ends the plan, since the install may mend that first.
+        """
         try:
             view = source_of(client) if client else None
             if not self.options:
                 return SourcePlan([f"stop following {plain(view['url'])}"], has_work=True) if view else SourcePlan()
             if client and view and (view["hasSynced"] or view["paused"]):
                 return self._compare(client, view, stacks)
-            return SourcePlan([self._start(self.options), *self._warnings()], has_work=True)
+            return SourcePlan([self._start_line(self.options), *self._warnings()], has_work=True)
         except CommandError as error:
             cause = f"The source's state cannot be read, and no stack is deployed until it can: {plain(str(error))}"
             return SourcePlan([cause] if self.options else [], has_work=bool(self.options), is_settled=False)
 
     def _compare(self, client: Client, view: View, stacks: Sequence[FolderStack]) -> SourcePlan:
+        """The plan for a source that has synced or is paused."""
         self.has_stacks = view["hasSynced"]
         differs = client.get(SERVERS_PATH)["setup"] != self.setup
         lines = ["record machines.yaml and skep.toml as installed"] if differs else []
         if self.has_stacks:
-            lines += ["The source deploys the stacks, so this install deploys none.", *self._move(view)]
+            lines += ["The source deploys the stacks, so this install deploys none.", *self._change_warnings(view)]
             marks = {delivery["stack"]: delivery["mark"] for delivery in client.get("/v1/deliveries")}
             others = (stack.spec.key for stack in stacks if marks.get(stack.spec.name) != stack.mark)
             lines += (f"{key}: this folder's version is not deployed. Push it, or pull the branch" for key in others)
@@ -114,32 +124,39 @@ class Handover:
             lines.append(f"source {state_text(view)}")
         return SourcePlan([*lines, *self._warnings()], differs, view["state"] == SourceState.SYNCED)
 
-    def _start(self, options: SourceOptions) -> str:
+    def _start_line(self, options: SourceOptions) -> str:
         branch = f"the branch {options.branch} of {options.url}"
         if self.is_new:
             return f"set up {branch}, and leave it paused"
         return f"follow {branch}. Push this folder first. From then on, `skep install` deploys no stack"
 
-    def _move(self, view: View) -> Iterator[str]:
+    def _change_warnings(self, view: View) -> Iterator[str]:
+        """A warning for each setting that changes what the source deploys."""
         for key in ("url", "branch", "path", "prune"):
             if view[key] != (value := getattr(self.options, key)):
                 change = f"{key} changes from {json.dumps(view[key])} to {json.dumps(value)}"
                 yield f"Warning: {change}. The next sync acts on that, without a further plan"
 
     def _warnings(self) -> list[str]:
-        """A push raises no serial, so nothing refuses an old checkout after the loss of a store."""
+        """The warnings about a folder that may differ from its branch.
+
+        A push raises no serial, so nothing refuses an old checkout after the loss of a store.
+        """
         return [*(() if self.has_stacks else (_PULL,)), *self.warnings]
 
     # --- The steps
 
     def pause_if_new(self, client: Client) -> None:
-        if self.is_new and self.options and self._look(client) and not self.has_stacks:
+        if self.is_new and self.options and self._refresh(client) and not self.has_stacks:
             next(poll(client, lambda: client.post(f"{PATH}/pause", {"why": "the site has a new Swarm"}), say))
 
     def hold(self, client: Client, expect: Expect) -> None:
-        """Afterwards the source either `has_stacks`, or waits for `finish`. Raises CommandError if that is unknown."""
+        """Keep a source that has never synced from starting while the install deploys.
+
+        Afterwards the source either `has_stacks`, or waits for `finish`. Raises CommandError if that is unknown.
+        """
         try:
-            view = self._look(client)
+            view = self._refresh(client)
         except CommandError as error:
             expect({})
             raise CommandError(
@@ -150,13 +167,16 @@ class Handover:
         if not self.has_stacks:
             expect({})
             if view:
-                self._look(client)  # its first sync may have come in between
+                self._refresh(client)  # its first sync may have come in between
 
     def finish(self, client: Client, expect: Expect, stacks: Sequence[FolderStack], *, is_delivered: bool) -> None:
-        """Raises CommandError unless the source is paused, or the leader was seen to read its branch."""
+        """Send the folder's `setup`, which lets the source deploy.
+
+        Raises CommandError unless the source is paused, or the leader was seen to read its branch.
+        """
         if not self.options:
             return
-        if (view := self._look(client)) is None:
+        if (view := self._refresh(client)) is None:
             raise CommandError(_OLD_LEADER)
         if view["paused"]:
             expect(self.setup)
@@ -175,13 +195,14 @@ class Handover:
         say(f"The source deploys the stacks. Its branch is at {short(seen['commit']['id'])}: see `skep source status`.")
         say(*(f"warning: the branch has another {name}. Push this one, or pull" for name in seen["needsInstall"]))
 
-    def _look(self, client: Client) -> View | None:
+    def _refresh(self, client: Client) -> View | None:
+        """Read the source's view, and update `has_stacks`."""
         view = next(poll(client, lambda: source_of(client), say, deadline_s=time.monotonic() + WAIT_S))
         self.has_stacks = bool(view and view["hasSynced"])
         return view
 
     def _await_first_sync(self, client: Client) -> View:
-        """The request ends the display of an earlier outage."""
+        """Request a sync, and wait for it. The request ends the display of an earlier outage."""
         view: View = next(poll(client, lambda: client.post(f"{PATH}/sync", {"why": WHY}), say))
         for view in poll(client, lambda: client.get(PATH), say, deadline_s=time.monotonic() + WAIT_S):
             if view["hasSynced"]:
@@ -200,12 +221,16 @@ def _read_branch(client: Client, advice: str) -> View:
 
 
 def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
-    """The first sync would otherwise undo a deploy that the user has confirmed, or make one that no plan has shown."""
+    """Raise CommandError if the branch's stacks differ from the folder's.
+
+    The first sync would otherwise undo a deploy that the user has confirmed, or make one that no plan has shown.
+    """
     names = {stack.spec.name for stack in stacks}
     causes = dict.fromkeys(names - {stack["name"] for stack in plan["stacks"]}, "only the folder has it")
-    for stack in (stack for stack in plan["stacks"] if stack["action"] in (SyncAction.DEPLOY, SyncAction.FAIL)):
-        cause = "its files differ" if stack["name"] in names else "only the branch has it"
-        causes[stack["name"]] = "; ".join(stack["faults"]) or cause
+    for stack in plan["stacks"]:
+        if stack["action"] in (SyncAction.DEPLOY, SyncAction.FAIL):
+            cause = "its files differ" if stack["name"] in names else "only the branch has it"
+            causes[stack["name"]] = "; ".join(stack["faults"]) or cause
     if causes:
         heading = f"the source was not started, because commit {short(plan['commit']['id'])} differs from this folder:"
         lines = (INDENT + plain(f"stack/{name}: {causes[name]}") for name in sorted(causes))

@@ -1,4 +1,8 @@
-"""Plans and deploys the stacks of an installation's folder. `planner/stacks/delivery.py` has the rule."""
+"""Plans and deploys the stacks of an installation's folder.
+
+A stack's *mark* is a digest of its rendered content. The server records the mark of each *delivery*, a deploy from the
+folder, and whether it was confirmed. `planner/stacks/delivery.py` decides from that record which stacks to deploy.
+"""
 
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -34,7 +38,9 @@ _ACTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class StacksPlan:
-    """Without `has_work`, the lines only name what an install leaves as it is.
+    """The stacks' part of an install's plan.
+
+    Without `has_work`, the lines only name what an install leaves as it is.
 
     is_settled: the stacks were compared, and an install would report none of them as failed.
     """
@@ -98,7 +104,10 @@ class _Comparison:
             yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
 
     def abandoned(self) -> list[str]:
-        """A rollback by hand stays, but does not turn the failed deploy into a success."""
+        """A failure for each stack that was changed by hand before its deploy from the folder had succeeded.
+
+        A rollback by hand stays, but does not turn the failed deploy into a success.
+        """
         return [
             f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
             f"Correct its files, or try them again: `{self._command(name)}`"
@@ -120,11 +129,15 @@ def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
 
 
 def _options(adopt: bool, no_backup: bool) -> dict[str, bool]:
-    """The plan of an upgrade goes to an older server, which refuses fields that it does not know."""
+    """The options of a request, with `noBackup` only if it is set.
+
+    The plan of an upgrade goes to an older server, which refuses fields that it does not know.
+    """
     return {"adopt": adopt, "noBackup": True} if no_backup else {"adopt": adopt}
 
 
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
+    """Post the stacks to `route`. The server's faults are raised with their files and lines."""
     try:
         return client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
     except ServerRefusalError as refusal:
@@ -157,6 +170,7 @@ def plan_stacks(
 
 
 def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> StacksPlan:
+    """The plan when the server's stacks cannot be read. `cause` is empty if there is no server to ask."""
     by_name = {stack.spec.name: stack for stack in stacks}
     lines = []
     for name in _in_order(needs_of([stack.spec for stack in stacks])):
@@ -174,7 +188,10 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
 
 
 def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: Mapping[str, bool]) -> list[str]:
-    """The request has the needed stacks too, because their networks may not exist yet."""
+    """The server's plan for one stack, as lines.
+
+    The request has the needed stacks too, because their networks may not exist yet.
+    """
     try:
         plans = _send(client, "/v1/plan", needed, **options, cachedImages=True)
     except CommandError as error:
@@ -183,9 +200,13 @@ def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: 
 
 
 def _obstacles(error: CommandError) -> list[str]:
-    """A policy's repository is no obstacle: the folder was seen to have it, and the servers get it first."""
+    """The lines for a plan that the server has refused.
+
+    A policy's repository is no obstacle: the folder was seen to have it, and the servers get it first.
+    """
     faults = str(error).splitlines()
-    if isinstance(refusal := error.__cause__, ServerRefusalError) and refusal.faults:
+    refusal = error.__cause__
+    if isinstance(refusal, ServerRefusalError) and refusal.faults:
         paths = (fault["path"] for fault in refusal.body["faults"])
         faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
     if faults:
@@ -194,7 +215,10 @@ def _obstacles(error: CommandError) -> list[str]:
 
 
 def _effects(result: View) -> list[str]:
-    """The rows of orphans are left out: they name --prune, which an install lacks."""
+    """The lines that describe a planned or applied deploy.
+
+    The rows of orphans are left out: they name --prune, which an install lacks.
+    """
     services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
     notes = (f"{INDENT}Note: {plain(note)}" for note in result["notes"])
     return [*plan_lines({**result["stack"], "services": services}), *notes]
@@ -221,11 +245,11 @@ def deliver_stacks(
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
-    A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed. In a rebuild
-    the server orders the stacks' starts, so all are sent at once and restore together.
+    A stack that fails holds back no other. Raises one CommandError for all that were not seen to succeed. In a
+    rebuild the server orders the stacks' starts, so all are sent at once and restore together.
     """
     deploys = _Deploys(client, timeout_s, _options(adopt, no_backup), told)
-    found = deploys.patiently(lambda: _Comparison(client, stacks, skipped))
+    found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped))
     first = set() if is_rebuild else awaited_first(found.specs)
     started: dict[str, Goal] = {}
     for wave in waves(needs_of(found.specs)):
@@ -237,7 +261,7 @@ def deliver_stacks(
     for name, goal in started.items():
         deploys.finish(found.due[name], goal)
     with deploys.noting_failure("the stacks could not be listed: "):
-        after = deploys.patiently(lambda: _Comparison(client, stacks, skipped)) if found.due else found
+        after = deploys.with_retries(lambda: _Comparison(client, stacks, skipped)) if found.due else found
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise CommandError("\n".join(failures))
@@ -253,7 +277,7 @@ class _Deploys:
         self._told = set(told)
         self.failures: list[str] = []
 
-    def patiently(self, call: Callable[[], T]) -> T:
+    def with_retries(self, call: Callable[[], T]) -> T:
         """Repeat a call through a change of leader, which the install itself may have caused."""
         return next(poll(self._client, call, PlainProgress().say, deadline_s=time.monotonic() + self._timeout_s))
 
@@ -270,7 +294,7 @@ class _Deploys:
         changes = []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
             body = {**self._options, "why": WHY, "marks": marks}
-            changes = self.patiently(lambda: _send(self._client, "/v1/apply", stacks, **body))
+            changes = self.with_retries(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
             effects = _effects(change)
             is_news = shows_effects and not self._told.issuperset(effects)
@@ -282,7 +306,7 @@ class _Deploys:
         with self.noting_failure(""):
             wait_for(self._client, [goal], self._timeout_s)
             route = f"/v1/deliveries/{quoted(stack.spec.name)}/confirm"
-            self.patiently(lambda: self._client.post(route, {"mark": stack.mark}))
+            self.with_retries(lambda: self._client.post(route, {"mark": stack.mark}))
 
 
 def _print(lines: Iterable[str]) -> None:

@@ -47,7 +47,11 @@ class Terminal:
 
 @contextmanager
 def interruptible() -> Iterator[None]:
-    """asyncio replaces Python's own handler with one that would let the question and the API's waits run on."""
+    """Let Ctrl-C interrupt the block at once, also inside `asyncio.run`.
+
+    asyncio replaces Python's own handler with one that would let the question and the API's waits run on.
+    """
+    # asyncio leaves any other handler in place, and `partial` makes this one count as another.
     before = signal.signal(signal.SIGINT, partial(signal.default_int_handler))
     try:
         yield

@@ -1,4 +1,7 @@
-"""Reads the output of the scripts that examine a host."""
+"""Parses the output of the scripts that examine a host.
+
+The scripts print one `NAME=VALUE` line for each fact. A parameter `root` has the facts that they found as root.
+"""
 
 import base64
 import json
@@ -32,7 +35,7 @@ from skep.model.leadership import LeaderView
 from skep.system.server_socket import SOCKET_NAME, SYSTEM_STATE_DIR
 
 Facts = Mapping[str, str]
-"""Texts by name. A fact that the host has not told is empty."""
+"""The values of a script's output, by name. A fact that the host has not reported is empty."""
 
 _UNIT_FILE = "/etc/systemd/system/skep.service"
 
@@ -84,6 +87,7 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
 
 
 def _version(text: str) -> tuple[int, int] | None:
+    """The first MAJOR.MINOR in a text, or None."""
     found = re.search(r"(\d+)\.(\d+)", text)
     return (int(found[1]), int(found[2])) if found else None
 
@@ -121,7 +125,10 @@ def leader_view(text: str) -> LeaderView | None:
 
 
 def swarm_state(root: Facts) -> SwarmState:
-    """A host counts as outside all Swarms only if its Engine says so, or if it has no trace of Docker."""
+    """The host's view of its Swarm, from `docker info` and the node's certificate.
+
+    A host counts as outside all Swarms only if its Engine says so, or if it has no trace of Docker.
+    """
     if not root["engine"] and not root["certificate"]:
         return SwarmState()
     lines = root["engine"].splitlines()
@@ -144,22 +151,27 @@ def swarm_state(root: Facts) -> SwarmState:
         return replace(swarm, membership=Membership.WORKER)
     if node_state:
         return replace(swarm, error=info.get("Error") or f"its Swarm node is {node_state}")
-    told = " ".join(line for line in lines if not line.startswith("{")).strip() or "Docker does not respond"
-    return replace(swarm, error=shortened(told, 300) if lines else "it has a Swarm's data, but no Docker")
+    output = " ".join(line for line in lines if not line.startswith("{")).strip() or "Docker does not respond"
+    return replace(swarm, error=shortened(output, 300) if lines else "it has a Swarm's data, but no Docker")
 
 
 def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
-    told, _, exit_code = listing.rpartition("\n")
+    """Add a manager's listing of skep's stores and controllers. Its last line is the listing's exit code."""
+    output, _, exit_code = listing.rpartition("\n")
     if exit_code != "0":
-        return replace(swarm, error=shortened(told, 300) or "the Swarm does not respond")
-    return replace(swarm, has_quorum=True, stores=_named("store", told), controllers=_named("controller", told))
+        return replace(swarm, error=shortened(output, 300) or "the Swarm does not respond")
+    return replace(
+        swarm, has_quorum=True, stores=_names_in("store", output), controllers=_names_in("controller", output)
+    )
 
 
-def _named(kind: str, listing: str) -> tuple[str, ...]:
+def _names_in(kind: str, listing: str) -> tuple[str, ...]:
+    """The sorted names in the lines `KIND NAME` of a listing."""
     return tuple(sorted(set(re.findall(rf"^{kind} (.+)", listing, re.MULTILINE))))
 
 
 def _swarm_id(certificate: str) -> str:
+    """The Swarm's ID, which is the organization in a node's certificate. Empty if that cannot be read."""
     with suppress(ValueError, IndexError):
         subject = x509.load_pem_x509_certificate(certificate.encode()).subject
         return str(subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)[0].value)
@@ -170,7 +182,10 @@ def _swarm_id(certificate: str) -> str:
 
 
 def foreign_skep(root: Facts, swarm: SwarmState) -> ForeignSkep | None:
-    """The result lacks `store_key_sha256`."""
+    """Describe a skep on the host that `skep install` has not set up, or return None.
+
+    The result lacks `store_key_sha256`.
+    """
     if others := root["other_servers"].splitlines():
         return ForeignSkep(f"a skep server ({', '.join(others)})", "it is not root's unit skep.service")
     if root["taken"]:
@@ -193,6 +208,7 @@ def unit_settings(root: Facts) -> dict[str, tuple[str, str]]:
 
 
 def _foreign_unit(root: Facts, swarm: SwarmState) -> ForeignSkep:
+    """Describe a skep.service that `skep install` did not write, with the first obstacle to adopting it."""
     unit = plain_facts(root["unit"])
     settings = unit_settings(root)
     if unit["User"] not in ("", "root", "0"):

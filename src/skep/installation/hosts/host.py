@@ -13,7 +13,9 @@ UP_S = 120.0
 
 
 class Host(Protocol):
-    """Each operation looks before it acts, and can be repeated after a kill. Changes need the lock.
+    """One host of an installation, with the operations that examine and change it.
+
+    Each operation looks before it acts, and can be repeated after a kill. Changes need the lock.
 
     Errors name the host. UnavailableError: it is out of reach, and the outcome is unknown. RejectedError: the
     operation has failed there. RefusedError: it would do harm, or the lock is not held, and nothing was changed.
@@ -34,10 +36,10 @@ class Host(Protocol):
         """Whether the lock is still held. Works while the event loop is blocked."""
 
     async def examine(self) -> HostState:
-        """Changes nothing, and needs neither Python nor Docker."""
+        """Read the host's state. This changes nothing, and needs neither Python nor Docker."""
 
     async def stamp(self, stamp: Stamp) -> None:
-        """Record the installation and its serial."""
+        """Record on the host which installation changes it, and at which serial."""
 
     # --- Keys
 

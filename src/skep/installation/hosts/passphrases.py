@@ -13,12 +13,16 @@ LIFETIME = "2h"
 """How long the user's own agent keeps a key that skep had it add."""
 
 _NO_AGENT = 2
+"""The exit code of `ssh-add` when it cannot reach an agent."""
 
 T = TypeVar("T")
 
 
 class Passphrases:
-    """Has `ssh-add` ask on the terminal, so skep sees neither the key nor its passphrase."""
+    """Unlocks the user's SSH keys, each at most once.
+
+    `ssh-add` asks on the terminal, so skep sees neither the key nor its passphrase.
+    """
 
     def __init__(self) -> None:
         self._unlocked: dict[str, bool] = {}
@@ -26,7 +30,7 @@ class Passphrases:
 
     async def retry(self, log_in: Callable[[], Awaitable[T]]) -> T:
         """Repeat a login after each key that the user unlocks. A jump host may need a key of its own."""
-        tried = {""}
+        tried = {""}  # an error without a locked key is raised at once
         while True:
             try:
                 return await log_in()
@@ -60,7 +64,11 @@ async def _ssh_add(*arguments: str) -> int:
 
 
 def _start_agent() -> None:
-    """The agent serves all later logins of this process, and ends with it, also after a kill."""
+    """Start a private ssh-agent, and point SSH_AUTH_SOCK at it.
+
+    The agent serves all later logins of this process, and ends with it, also after a kill.
+    """
+    # `read` returns once this process has closed the pipe, by whatever way it ends.
     keeper = 'echo "$SSH_AUTH_SOCK"; read -r _; kill "$SSH_AGENT_PID"'
     agent = subprocess.Popen(
         ["ssh-agent", "sh", "-c", keeper], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True

@@ -85,7 +85,10 @@ def script(body: str, **variables: object) -> str:
 
 
 def writer_of(files: Mapping[str, bytes]) -> str:
-    """Defines `write_files FOLDER`. printf is built into the shell, so no content reaches a command line."""
+    """Shell code that defines `write_files FOLDER`, which writes these files below FOLDER.
+
+    printf is built into the shell, so no content reaches a command line.
+    """
     lines = (
         f'file="$1"/{shlex.quote(name)}; mkdir -p "${{file%/*}}"; '
         f"printf %s '{base64.b64encode(content).decode()}' | base64 -d | put \"$file\"\n"
@@ -101,11 +104,17 @@ HOLD_LOCK = (
     f"flock -w 5 9 || {{ cat holder >&2; exit {REFUSED}; }}; "
     'printf %s "$1" >holder && printf %s "$2" >token && echo "$2" || exit; while read -r -t "$3"; do :; done'
 )
-"""For bash, with a holder, a token and seconds. Prints the token, and keeps the lock while lines keep arriving."""
+"""Takes the host's lock, prints the token, and keeps the lock while lines keep arriving on stdin.
+
+It is for bash. Its arguments are the holder, the token, and the seconds of silence that end the lock.
+"""
 
 
 def locked(body: str) -> str:
-    """Runs `body` only while `$token` holds the lock, and then to its end, even if the connection breaks."""
+    """Wrap `body` so that it starts only while `$token` holds the lock.
+
+    Once started, it runs to its end, even if the connection breaks.
+    """
     return f"act() {{\n{body}\n}}\n" + (
         r"""
 trap '' HUP
@@ -128,7 +137,7 @@ exit $code
 # --- Examining
 
 AS_USER = docker_scripts.EXAMINE + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
-"""Runs without sudo, which hides the login."""
+"""Prints the facts about the login. It runs without sudo, which hides the login."""
 
 KEYS_FILE = r"""
 sshd_setting() { sshd -T -C "user=$user,host=$address,addr=$address" 2>/dev/null | sed -n "s/^$1 //p"; }
@@ -146,6 +155,7 @@ keys_file() {
     case $name$rest in /*) readlink -m "$name$rest" ;; *) readlink -m "$home/$name$rest" ;; esac
 }
 """
+"""Defines `keys_file`, which prints the path of the authorized_keys that sshd reads for `$user`."""
 
 EXAMINE = (
     KEYS_FILE
@@ -236,11 +246,13 @@ fi
 tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
 """
 )
+"""Prints the facts that `facts.host_state` reads, as lines of NAME=BASE64."""
 
 LOOK_AT_SERVER = r"""
 tell restarts property NRestarts
 if is_running || has_other_unit; then tell process property MainPID; tell view view; fi
 """
+"""Prints the server's number of restarts and, if it runs, its process and its view of the leader."""
 
 LOG = "journalctl --quiet --no-pager --output cat --lines 8 _SYSTEMD_UNIT=skep.service"
 
@@ -293,6 +305,7 @@ if [ "$former" != "$file" ]; then
 fi
 """
 )
+"""Replaces skep's lines in authorized_keys with `$lines`, atomically. Other lines stay."""
 
 TRY_LOGINS = r"""
 try() {
@@ -336,6 +349,7 @@ rm -f $top/upload-*
 install -d -m 755 $top $top/builds
 [ -e "$(build_folder "$build")/complete" ] || echo "$top/upload-$token"
 """
+"""Prints the path for the archive of `$build`, or nothing if the host has that build."""
 
 RECEIVE = 'umask 077; cat >"$1" || { rm -f "$1"; exit 1; }'
 
@@ -357,6 +371,7 @@ except Exception as error: raise SystemExit(f"it does not load: {error!r}")'
 sync -f "$folder"
 put "$folder/complete" 644 </dev/null
 """
+"""Verifies and unpacks `$archive`. The build gets its file `complete` only once the server's code imports."""
 
 # --- The server
 
@@ -421,6 +436,7 @@ fi
 link "$setup" $top/prepared
 """
 )
+"""Writes a setup unless an equal one exists. It counts once `config check` has passed and it has `sums`."""
 
 SWITCH = (
     _SETUPS
@@ -440,6 +456,7 @@ fi
 start_setup "$setup"
 """
 )
+"""Starts a prepared setup. Root's own unit is first saved in `adopted/`."""
 
 KEEP = r"""
 has_own_unit || exit 0
@@ -462,6 +479,7 @@ for folder in $top/builds/*; do
     readlink $top/setups/*/program | grep -qxF "$folder" || rm -rf "$folder/complete" "$folder"
 done
 """
+"""Records the current setup as the last that came up, and removes older setups and unused builds."""
 
 GO_BACK = (
     _SETUPS
@@ -477,6 +495,7 @@ fi
 echo yes
 """
 )
+"""Starts root's own unit again, or the last setup that came up. Prints `yes` if there was one."""
 
 REMOVE_SOURCE = r"""
 [ ! -e $top/current/$age_key ] && [ ! -e $top/last-up/$age_key ] || refuse "its server still has a source"
@@ -495,6 +514,7 @@ timeout 600 "$setup/skep" backup "$file" >/dev/null
 ls -r $data/backups/install-*.db | grep -vxF "$file" | tail -n "+$kept" | xargs -r rm
 echo "$(stat -c %s "$file") $(sha256sum "$file")"
 """
+"""Backs up the store, removes the oldest backups, and prints the new file's size, SHA-256 and path."""
 
 MOVE_STORE = (
     _SETUPS
@@ -544,7 +564,7 @@ rm -rf $top/ssh $top/upload-* $top/builds/*/complete $top/builds $top/setups $to
 )
 
 FORGET = "rm -f $top/authorized_keys $top/moving $top/stamp.json; rmdir $top 2>/dev/null || true"
-"""The folder stays if it has other files, such as a checkout of skep."""
+"""Removes the last files of the installation. /opt/skep stays if it has others, such as a checkout of skep."""
 
 # --- The Swarm
 

@@ -30,7 +30,10 @@ def authorized_lines(keys: Collection[ManagerKey]) -> str:
 
 
 def authorized_in(marked_lines: str) -> frozenset[ManagerKey]:
-    """An edited line becomes an empty key, so the next install replaces it."""
+    """Parse skep's lines of authorized_keys.
+
+    An edited line becomes an empty key, so the next install replaces it.
+    """
     pattern = f'restrict,from="({_ADDRESS})" ({_KEY}) {KEY_MARK}'
     matches = (re.fullmatch(pattern, line) for line in marked_lines.splitlines())
     return frozenset(ManagerKey(match[1], match[2]) if match else ManagerKey("", "") for match in matches)
@@ -70,7 +73,10 @@ Host {_checked(login.address, _ADDRESS)}
 
 
 def _checked(text: str, pattern: str) -> str:
-    """One host tells these texts, and they must not become options on another."""
+    """Return `text`, or raise RefusedError unless it matches `pattern`.
+
+    These texts come from one host, and must not become SSH options on another.
+    """
     if not re.fullmatch(pattern, text):
         raise RefusedError(f"cannot write {text!r} into the servers' SSH files: it is no plain address, user or key")
     return text

@@ -26,9 +26,9 @@ from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, as_root
 from skep.system.unit_file import UNIT
 
 LOOK_S = 300.0
-"""Above the sum of the limits within a script that examines."""
+"""The timeout of a script that examines. It is above the sum of the timeouts within that script."""
 CHANGE_S = 1800.0
-"""Enough to wait ten minutes for apt's lock, and then to install Python over a slow line."""
+"""The timeout of a script that changes: ten minutes for apt's lock, then Python over a slow line."""
 SILENCE_S = 120.0
 """A lock or a transfer ends after this silence. On a slow line, a lock's heartbeats queue behind an upload."""
 POLL_S = 0.5
@@ -49,7 +49,10 @@ async def connected(targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str,
 
 
 class SshHost:
-    """Implements Host."""
+    """Implements `Host` with shell scripts over SSH.
+
+    A random token names this object's lock on the host. Each script that changes something checks the token first.
+    """
 
     def __init__(
         self, ssh: Ssh, address: str, target: SshTarget, passphrases: Passphrases, silence_s: float = SILENCE_S
@@ -62,22 +65,24 @@ class SshHost:
         self._token = secrets.token_hex(8)
         self._user_facts: facts.Facts | None = None
         self._lock_channel: socket.socket | None = None
-        self._beat_s = 0.0
+        self._last_heartbeat_s = 0.0
 
     # --- Scripts
 
     async def _log_in(self) -> facts.Facts:
+        """The facts about the login, which are read once. Raises RejectedError if it cannot become root."""
         if self._user_facts is None:
             done = await self._passphrases.retry(lambda: self._ssh.run(self._target, scripts.AS_USER, timeout_s=LOOK_S))
-            told = facts.plain_facts(done.stdout)
-            if done.code or not told["user"]:
+            reported = facts.plain_facts(done.stdout)
+            if done.code or not reported["user"]:
                 raise self._error("run a shell script", done.code, done.stdout + done.stderr)
-            if fault := told["sudo"].strip():
+            if fault := reported["sudo"].strip():
                 raise RejectedError(f"{self.address}: log in as root, or allow sudo without a password ({fault})")
-            self._user_facts = told
+            self._user_facts = reported
         return self._user_facts
 
     async def _run(self, what: str, body: str, timeout_s: float = LOOK_S, /, **variables: object) -> str:
+        """Run a script as root, and return its output. `what` completes "cannot …" in an error."""
         user = (await self._log_in())["user"]
         text = scripts.script(body, user=user, address=self.address, token=self._token, **variables)
         done = await self._ssh.run(self._target, text, sudo=True, timeout_s=timeout_s)
@@ -86,18 +91,23 @@ class SshHost:
         return done.stdout.strip()
 
     async def _change(self, what: str, body: str, /, **variables: object) -> str:
+        """Like `_run`, for a script that needs the lock."""
         return await self._run(what, scripts.locked(body), CHANGE_S, **variables)
 
-    def _error(self, what: str, code: int | None, told: str) -> SkepError:
+    def _error(self, what: str, code: int | None, output: str) -> SkepError:
         kind = {scripts.REFUSED: RefusedError, SSH_FAILED: UnavailableError}.get(code or 0, RejectedError)
-        return kind(f"{self.address}: cannot {what}: {shortened(told.strip(), 1500) or f'exit code {code}'}")
+        cause = shortened(output.strip(), 1500) or f"exit code {code}"
+        return kind(f"{self.address}: cannot {what}: {cause}")
 
-    def _command(self, line: str, *arguments: str) -> str:
+    def _root_command(self, line: str, *arguments: str) -> str:
         return as_root(self._target, shlex.join(["bash", "-c", line, "skep-install", *arguments]))
 
     @asynccontextmanager
     async def _unless_silent(self) -> AsyncIterator[None]:
-        """A broken connection is left to the session's exit code."""
+        """Raise UnavailableError if the block takes longer than `SILENCE_S`.
+
+        A broken connection raises nothing here: the session's exit code reports it.
+        """
         try:
             async with asyncio.timeout(SILENCE_S):
                 with suppress(OSError):
@@ -106,7 +116,7 @@ class SshHost:
             raise UnavailableError(f"{self.address} has not responded for {SILENCE_S:g} s") from None
 
     async def _receive(self, channel: socket.socket, session: Session) -> bytes:
-        """More output. Empty once the session has ended."""
+        """Read the next piece of output. Empty once the session has ended."""
         part = b""
         async with self._unless_silent():
             part = await asyncio.get_running_loop().sock_recv(channel, CHUNK_BYTES)
@@ -139,23 +149,25 @@ class SshHost:
     @asynccontextmanager
     async def lock(self, holder: str) -> AsyncIterator[None]:
         await self._log_in()
-        command = self._command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
+        command = self._root_command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
         channel = await self._ssh.open(self._target, command, self._await_lock)
         released = threading.Event()
 
-        self._lock_channel, self._beat_s = channel, time.time()
+        self._lock_channel = channel
+        self._last_heartbeat_s = time.time()
 
         def beat() -> None:
             while not released.wait(self._silence_s / 20) and self.has_lock():
                 with suppress(OSError):
                     channel.send(b"\n")
-                    self._beat_s = time.time()
+                    self._last_heartbeat_s = time.time()
 
         # A thread goes on while the event loop waits for the user's answer.
         heart = threading.Thread(target=beat, name=f"lock of {self.address}", daemon=True)
         with channel:
             heart.start()
             try:
+                # Scripts that change run one at a time, so this empty one waits for any that a killed install left.
                 await self._change("wait for the last install", ":")
                 yield
             finally:
@@ -163,17 +175,21 @@ class SshHost:
                 heart.join()
 
     def has_lock(self) -> bool:
-        """After this computer has slept, ssh may not know yet that the session is over. Only the wall clock does."""
-        if self._lock_channel is None or time.time() - self._beat_s >= self._silence_s:
+        """Whether the last heartbeat is recent, and the lock's channel is still open.
+
+        After this computer has slept, ssh may not know yet that the session is over. Only the wall clock does.
+        """
+        if self._lock_channel is None or time.time() - self._last_heartbeat_s >= self._silence_s:
             return False
         try:
             while self._lock_channel.recv(CHUNK_BYTES, socket.MSG_DONTWAIT):
                 pass
         except OSError as error:
-            return isinstance(error, BlockingIOError)
-        return False
+            return isinstance(error, BlockingIOError)  # open, with nothing to read
+        return False  # the host has closed the channel
 
     async def _await_lock(self, channel: socket.socket, session: Session) -> socket.socket:
+        """Return the channel once the host has echoed the token, which means that the lock is taken."""
         output = b""
         while part := await self._receive(channel, session):
             output += part
@@ -190,12 +206,13 @@ class SshHost:
     async def examine(self) -> HostState:
         output = await self._run("examine it", scripts.EXAMINE)
         try:
-            told = facts.encoded_facts(output)
-            state = facts.host_state(self.address, await self._log_in(), told)
+            root_facts = facts.encoded_facts(output)
+            state = facts.host_state(self.address, await self._log_in(), root_facts)
         except ValueError as error:
             raise self._error("examine it", 1, str(error)) from error
-        if (foreign := state.foreign) and foreign.store is StoreKind.SWARM and not foreign.obstacle:
-            key_file = facts.unit_settings(told)["store_key"][0]
+        foreign = state.foreign
+        if foreign and foreign.store is StoreKind.SWARM and not foreign.obstacle:
+            key_file = facts.unit_settings(root_facts)["store_key"][0]
             checksum = await self._run("read the store's key", 'sha256sum <"$file"', file=key_file)
             return replace(state, foreign=replace(foreign, store_key_sha256=checksum.split()[0]))
         return state
@@ -231,7 +248,7 @@ class SshHost:
     async def upload(self, build: str, archive: Path) -> None:
         if path := await self._change("upload the program", scripts.BEGIN_UPLOAD, build=build):
             content = await asyncio.to_thread(archive.read_bytes)
-            await self._transfer("upload the program", self._command(scripts.RECEIVE, path), content)
+            await self._transfer("upload the program", self._root_command(scripts.RECEIVE, path), content)
             checksum = hashlib.sha256(content).hexdigest()
             await self._change("unpack the program", scripts.UNPACK, build=build, archive=path, sha256=checksum)
 
@@ -247,17 +264,19 @@ class SshHost:
     async def wait_until_up(self, timeout_s: float = UP_S) -> LeaderView:
         now_s = asyncio.get_running_loop().time
         deadline_s = now_s() + timeout_s
-        seen_up = ""
+        process_seen_up = ""
         restarts: list[int] = []
         while True:
-            told = facts.encoded_facts(await self._run("look at the server", scripts.LOOK_AT_SERVER))
-            view = facts.leader_view(told["view"])
+            reported = facts.encoded_facts(await self._run("look at the server", scripts.LOOK_AT_SERVER))
+            view = facts.leader_view(reported["view"])
             why = why_not_up(view)
-            if view and not why and told["process"] == seen_up:  # seen twice, since it may exit as it begins to lead
+            if (
+                view and not why and reported["process"] == process_seen_up
+            ):  # seen twice, since it may exit as it begins to lead
                 await self._change("keep the new program", scripts.KEEP)
                 return view
-            seen_up = "" if why else told["process"]
-            restarts.append(int(told["restarts"] or 0))
+            process_seen_up = "" if why else reported["process"]
+            restarts.append(int(reported["restarts"] or 0))
             if restarts[-1] - min(restarts) >= EXITS_MAX:
                 raise await self._not_up("it keeps exiting")
             if why and now_s() >= deadline_s:
@@ -265,6 +284,7 @@ class SshHost:
             await asyncio.sleep(POLL_S)
 
     async def _not_up(self, why: str) -> RejectedError:
+        """The error for a server that did not come up, with the end of its log."""
         log = await self._run("read the server's log", f"{scripts.LOG} || true")
         lines = "".join(f"\n    {shortened(line, 400)}" for line in log.splitlines())
         ending = f". `journalctl -u skep` there ends with:{lines}" if lines else ""
@@ -277,10 +297,10 @@ class SshHost:
         await self._change("remove the installation's key", scripts.REMOVE_SOURCE)
 
     async def back_up(self, copy_to: Path | None = None) -> str:
-        told = await self._change("back up the store", scripts.BACK_UP, kept=scripts.BACKUPS_KEPT)
-        size, checksum, path = told.split()
+        summary = await self._change("back up the store", scripts.BACK_UP, kept=scripts.BACKUPS_KEPT)
+        size, checksum, path = summary.split()
         if copy_to is not None:
-            output = await self._transfer("fetch the backup", self._command('cat "$1"', path))
+            output = await self._transfer("fetch the backup", self._root_command('cat "$1"', path))
             content = output[-int(size) :]  # a login script may have printed something first
             if hashlib.sha256(content).hexdigest() != checksum:
                 raise UnavailableError(f"{self.address}: the backup {path} has arrived damaged")
