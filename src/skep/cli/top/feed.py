@@ -18,7 +18,7 @@ from skep.cli.tables import engines
 from skep.cli.top.state import DESCRIBED, Item, Overview, State, Subject, sanitize
 
 SILENCE_S = 12.0
-"""The overview's stream has a heartbeat every 5 s."""
+"""The longest silence of the overview's stream, which has a heartbeat every 5 s."""
 RECONNECT_S = 1.0
 DESCRIBE_S = 5.0
 EVENTS_KEPT = 1000
@@ -85,6 +85,7 @@ class Feed:
             self._unpaused.set()
 
     def _repeat(self, work: Callable[[], None]) -> None:
+        """The body of a thread: call `work` forever, and leave any error for `state` to raise."""
         try:
             while True:
                 work()
@@ -94,7 +95,10 @@ class Feed:
             self._notify()
 
     def _follow_overview(self) -> None:
-        """Each connection starts with a snapshot, which also proves that the server is back."""
+        """Apply the overview's stream until it breaks, and note the outage.
+
+        Each connection starts with a snapshot, which also proves that the server is back.
+        """
         try:
             stream = EventStream(self._client, "/v1/overview/stream", SILENCE_S, self._parse)
             for _, message in stream:
@@ -120,9 +124,16 @@ class Feed:
         time.sleep(RECONNECT_S)
 
     def _show_stale(self, snapshot: Item, age_s: float) -> None:
-        """A live screen is kept, because a follower knows the specs but not the replicas. Another server may lead."""
+        """Handle a snapshot from a server without a leader, and try another server next, which may lead.
+
+        The snapshot is used only for the first screen. A live one is kept, because a follower knows the specs but not
+        the replicas.
+        """
         if not self._started.is_set():
-            self._overview, self._heard_s = self._overview.updated(snapshot, self._checkpoint), time.time() - age_s
+            overview = self._overview.updated(snapshot, self._checkpoint)
+            heard_s = time.time() - age_s
+            self._overview = overview
+            self._heard_s = heard_s
         elif not self._outage:
             self._heard_s = time.time()
         effect = ", but nothing is repaired" if self._client.stale_cause == NO_LEADER else ""
@@ -135,12 +146,16 @@ class Feed:
         return json.loads(data, object_hook=self._checkpoint)
 
     def _checkpoint(self, item: Item) -> Item:
+        """Wait while the feed is `paused`. Returns its argument, so that it fits into parsers and `map`."""
         if not self._unpaused.is_set():  # much cheaper than `wait`
             self._unpaused.wait()
         return item
 
     def _follow_events(self) -> None:
-        """Past events are loaded at once. A stream sends the oldest first, which would pass for the newest."""
+        """Load the past events, and then follow new ones until the stream breaks.
+
+        The past ones come in one request: a stream sends the oldest first, which would pass for the newest.
+        """
         with suppress(CommandError):  # the overview's thread reports outages
             past = self._client.get("/v1/events")
             self._events = deque(map(sanitize, past), maxlen=EVENTS_KEPT)
@@ -175,6 +190,6 @@ class Feed:
         output = failure_output(self._client, view)[1:]
         if kind == "workload":
             view["members"] = []  # the page has a live list of replicas
-        view["conditions"] = [one for one in view["conditions"] if not _is_routine(one)]
+        view["conditions"] = [condition for condition in view["conditions"] if not _is_routine(condition)]
         lines = description(view, lambda table: table.folded(width))
         return [*output, "", *lines] if output else lines

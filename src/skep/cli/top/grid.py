@@ -18,12 +18,12 @@ COLUMN_MIN = 6
 COLUMN_MAX = 26
 NAME_LINES_MAX = 3
 FIGURES_WIDTH = len("0.25/16G 100%")
-"""A narrower column shows reservations as percentages."""
+"""The width of a node's full figures. A narrower column shows reservations as percentages."""
 TILE_MIN = len("CPU 0.25/16G 100%")
 USE_WIDTHS = len(" ≥0.25/0.25"), len(" ≥12.5M/512M")
-"""Of a service's CPU and memory."""
+"""The widths of the columns for a service's CPU and memory."""
 
-_RESOURCE_FIELDS = [one.field + part for one in RESOURCES for part in ("", "Reserved", "Used")]
+_RESOURCE_FIELDS = [resource.field + part for resource in RESOURCES for part in ("", "Reserved", "Used")]
 _resource_values = itemgetter(*_RESOURCE_FIELDS)
 
 
@@ -57,11 +57,13 @@ class Grid:
     def _use(self, figures: Iterable[Line]) -> Line:
         if not self._use_width:
             return []
-        return [span for one, width in zip(figures, USE_WIDTHS, strict=True) for span in fit([("", " "), *one], width)]
+        return [
+            span for figure, width in zip(figures, USE_WIDTHS, strict=True) for span in fit([("", " "), *figure], width)
+        ]
 
     def _use_titles(self) -> list[Line]:
         indent = "", " " * (2 + self._name_width + self._image_width)
-        titles = self._use([(GREY, f"{one.label[:3]}/limit")] for one in RESOURCES)
+        titles = self._use([(GREY, f"{resource.label[:3]}/limit")] for resource in RESOURCES)
         return [[indent, *titles]] if titles else []
 
     def _heading(self, row: int) -> list[Line]:
@@ -71,13 +73,20 @@ class Grid:
         return [[(BOLD, cluster or "no cluster")]] if is_first and len(self._overview.clusters) > 1 else []
 
     def _label(self, service: Item, selected: str) -> list[Line]:
+        """The left part of a service's row: its sign, name, image, use and ready count."""
         subject = ("workload", service["id"])
-        style = SELECTED if selected else BOLD if subject in self._overview.attention else ""
+        style = ""
+        if selected:
+            style = SELECTED
+        elif subject in self._overview.attention:
+            style = BOLD
         name, *rest = wrap([(style, service["id"])], self._name_width)
         line = [sign(self._overview, subject), ("", " "), *fit(name, self._name_width)]
         line += fit([(GREY, f"  {_image(service)}")], self._image_width)
         if service["desired"]:
-            line += self._use(one.of_service(service, self._overview.uses.get(service["id"])) for one in RESOURCES)
+            line += self._use(
+                resource.of_service(service, self._overview.uses.get(service["id"])) for resource in RESOURCES
+            )
         first = spread(line, [ready_count(self._overview, subject)], self.label_width)
         return [first, *([("", "  "), *more] for more in rest)]
 
@@ -88,7 +97,8 @@ class Grid:
         return [[("", "    "), *line] for line in wrap(text, max(1, width - 4))]
 
     def _unplaced(self, replicas: list[Item], width: int) -> list[Line]:
-        unplaced = [one for one in replicas if one["node"] not in self._overview.nodes]
+        """The glyphs of the replicas that have no known node."""
+        unplaced = [replica for replica in replicas if replica["node"] not in self._overview.nodes]
         label = "   no node"
         width -= len(label) + 1
         return beside([([[(GREY, label)]], len(label)), (glyphs(unplaced, width), width)]) if unplaced else []
@@ -105,20 +115,21 @@ class Matrix(Grid):
         self._show_use_beside(1 + count * (max(longest, COLUMN_MIN) + 1))
         spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
         if spare >= 12:
-            self._image_width = min(spare, 48, 3 + max((len(_image(one)) for one in self._services), default=0))
+            self._image_width = min(spare, 48, 3 + max((len(_image(service)) for service in self._services), default=0))
         self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
         # In narrow columns, the group's name appears only in the line above.
         self._names = [
-            one["name"] if cells(one["name"]) <= self._column else one["name"].removeprefix(f"{one['group']}-")
-            for one in self._nodes
+            node["name"] if cells(node["name"]) <= self._column else node["name"].removeprefix(f"{node['group']}-")
+            for node in self._nodes
         ]
 
     @property
     def fits(self) -> bool:
+        """Whether the columns are wide enough for every node's name, wrapped."""
         return all(max(COLUMN_MIN, cells(name) / NAME_LINES_MAX) <= self._column for name in self._names)
 
     def _row(self, label: list[Line], columns: list[list[Line]]) -> list[Line]:
-        return beside([(label, self.label_width + 1), *((one, self._column) for one in columns)])
+        return beside([(label, self.label_width + 1), *((column, self._column) for column in columns)])
 
     def draw_service(self, row: int, selected: str, now_s: float) -> list[Line]:
         service = self._services[row]
@@ -143,11 +154,13 @@ class Matrix(Grid):
         if brief:
             return self._row([], names)
         units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved|used"
-        labels = [[(GREY, text.rjust(self.label_width))] for text in (units, *(one.label for one in RESOURCES))]
+        labels = [
+            [(GREY, text.rjust(self.label_width))] for text in (units, *(resource.label for resource in RESOURCES))
+        ]
         columns = [
             [
                 [node_status(self._overview, node, self._column)],
-                *(_figures(one, node, self._column) for one in RESOURCES),
+                *(_figures(resource, node, self._column) for resource in RESOURCES),
             ]
             for node in self._nodes
         ]
@@ -161,7 +174,7 @@ class Matrix(Grid):
 
     def _groups(self) -> list[Line]:
         columns: list[tuple[list[Line], int]] = [([], self.label_width + 1)]
-        for (group, cluster), nodes in groupby(self._nodes, lambda one: (one["group"], one["cluster"])):
+        for (group, cluster), nodes in groupby(self._nodes, lambda node: (node["group"], node["cluster"])):
             title = [(GREY, f"{group or cluster} "), ready_count(self._overview, ("group", group))]
             columns.append(([title], len(list(nodes)) * (self._column + 1) - 1))
         return beside(columns)
@@ -236,7 +249,11 @@ def choose_grid(search: Search, width: int) -> Matrix | Fleet:
 def _tile_figures(values: tuple[float | None, ...], width: int) -> list[Line]:
     """Cached by value, because each key of a search draws all visible tiles again."""
     node = dict(zip(_RESOURCE_FIELDS, values, strict=True))
-    return [[(GREY, f"{one.label[:3]} "), *_figures(one, node, width - 4)] for one in RESOURCES if node[one.field]]
+    return [
+        [(GREY, f"{resource.label[:3]} "), *_figures(resource, node, width - 4)]
+        for resource in RESOURCES
+        if node[resource.field]
+    ]
 
 
 def _figures(resource: Resource, node: Item, width: int) -> Line:

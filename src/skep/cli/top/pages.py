@@ -50,13 +50,17 @@ class Page(ABC):
                 self._leave_pane(direction)
 
     def _leave_pane(self, direction: int) -> None:
-        """The first two panes stand above each other, and act as one list."""
+        """Move the focus past the end of its pane. The first two panes stand above each other, and act as one list."""
         target = self.panes[:2][0 if direction < 0 else -1]
         if target.rows and target is not self.focus:
             self.focus = target
-            (target.end if direction < 0 else target.rewind)()
+            if direction < 0:
+                target.end()
+            else:
+                target.rewind()
 
     def _keep_focus(self) -> None:
+        """Move the focus off an empty pane, if another has rows."""
         if not self.focus.rows:
             self.focus = next((pane for pane in self.panes if pane.rows), self.focus)
 
@@ -67,7 +71,7 @@ class Page(ABC):
         return [*pane.lines(height - 1, pane is self.focus), pane.rule(width)][:height]
 
     def _upper_height(self, height: int, lower_needs: int) -> int:
-        """The first pane gets half of the lines, and all that the others do not need."""
+        """The height of the first pane: half of the lines, and all that the others do not need."""
         upper = self.panes[0]
         if height < SHORT and upper.height(height) + 1 + lower_needs > height:
             return height if self.focus is upper else 0
@@ -111,7 +115,8 @@ class OverviewPage(Page):
     def lines(self, state: State, width: int, height: int) -> list[Line]:
         self._fill(state, width, height)
         lines = flow(totals(state.overview), width) if height >= SHORT else []
-        lines += [[(GREY, "─" * width)]] if height >= SHORT and (height > 24 or not self._problems.rows) else []
+        if height >= SHORT and (height > 24 or not self._problems.rows):
+            lines.append([(GREY, "─" * width)])
         room = height - len(lines)
         heights = self._services.height(room), self._nodes.height(room)
         needed = sum(heights) if isinstance(self._grid, Matrix) else max(heights)
@@ -119,29 +124,37 @@ class OverviewPage(Page):
         room = height - len(lines)
         shown = self._framed(self._unmanaged, width, self._unmanaged_height(room, needed + 1))
         lines += self._grid_lines(width, room - len(shown)) + shown
-        if not (
-            any(pane.rows for pane in self.panes) if self.query else state.overview.services or self._unmanaged.rows
-        ):
+        if self.query:
+            is_empty = not any(pane.rows for pane in self.panes)
+        else:
+            is_empty = not state.overview.services and not self._unmanaged.rows
+        if is_empty:
             lines += self._nothing("Create groups and workloads with `skep apply -f FILE`.", width)
-        if (room := height - len(lines) - 2) >= 2 and (events := _events(state, self.query)[:room]):
+        room = height - len(lines) - 2
+        events = _events(state, self.query)[:room] if room >= 2 else []
+        if events:
             title = f"Recent events that match '{self.query}'" if self.query else "Recent events"
             lines.append([(BOLD, title), (GREY, time.strftime("  times in %Z"))])
-            lines += [label + message for label, message in (event_parts(one, state.now_s) for one in events)]
+            lines += [label + message for label, message in (event_parts(event, state.now_s) for event in events)]
         return lines
 
     def _unmanaged_height(self, height: int, grid_needs: int) -> int:
-        """The stacks get the lines that the grid leaves. With the focus, or without services, they get half or more."""
+        """The height of the pane of unmanaged stacks.
+
+        The stacks get the lines that the grid leaves. With the focus, or without services, they get half or more.
+        """
         is_wanted = self.focus is self._unmanaged or not self._services.rows
         return max(height - grid_needs, (height + 1) // 2 if is_wanted else 0)
 
     def _fill(self, state: State, width: int, height: int) -> None:
+        """Fill the panes from the state. The grid is built again only for another overview, query or width."""
         grid = self._grid
         if (grid.search.overview, grid.search.query, grid.width) != (state.overview, self.query, width):
             grid = choose_grid(Search(state.overview, self.query), width)
             self._grid = grid
-        problems = [one for one in grid.search.problems if is_shown(one, state.now_s)]
+        problems = [problem for problem in grid.search.problems if is_shown(problem, state.now_s)]
         self._problems.fill(
-            [(one["id"],) for one in problems], ProblemList(state, problems, width, self._complete).draw
+            [(problem["id"],) for problem in problems], ProblemList(state, problems, width, self._complete).draw
         )
         self._services.fill(grid.service_rows, partial(grid.draw_service, now_s=state.now_s))
         if isinstance(grid, Fleet):
@@ -149,13 +162,15 @@ class OverviewPage(Page):
         else:
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, brief=height < 10))
         words = self.query.casefold().split()
-        stacks = [one for one in state.overview.unmanaged.values() if all(w in one["id"].casefold() for w in words)]
-        self._unmanaged.fill([(one["id"],) for one in stacks], partial(unmanaged_lines, stacks, width=width))
+        unmanaged = state.overview.unmanaged.values()
+        stacks = [stack for stack in unmanaged if all(word in stack["id"].casefold() for word in words)]
+        self._unmanaged.fill([(stack["id"],) for stack in stacks], partial(unmanaged_lines, stacks, width=width))
         self._keep_focus()
         if self.focus is not self._problems:
             self._problems.rewind()  # the first problems are the most urgent
 
     def _highlight(self, overview: Overview) -> str:
+        """The selected service, or that of the selected problem, whose replicas stand out. Otherwise ""."""
         if self.focus is self._problems and (problem := overview.problems.get(self.focus.selected)):
             return problem["subject"] if problem["kind"] == "workload" else ""
         return self.focus.selected if self.focus is self._services else ""
@@ -216,9 +231,9 @@ class DetailPage(Page):
         if kind == "node":
             return lines + _node_facts(state.overview.nodes.get(id), state.now_s, width)
         if kind == "workload" and (use := state.overview.uses.get(id)):
-            for one in RESOURCES:
-                summary = one.service_summary(state.overview.services[id], use)
-                lines += hang([(GREY, f"{one.label + ':':<12}")], summary, width)
+            for resource in RESOURCES:
+                summary = resource.service_summary(state.overview.services[id], use)
+                lines += hang([(GREY, f"{resource.label + ':':<12}")], summary, width)
         loading = ("Loading…",) if kind in DESCRIBED else ()
         return lines + _styled_description(state.descriptions.get(self.subject, loading), width)
 
@@ -228,7 +243,8 @@ def _styled_description(texts: tuple[str, ...], width: int) -> list[Line]:
     """Wrap the output of `describe`, with grey labels and column names."""
     lines = []
     for text in texts:
-        label = match[0] if (match := re.match(r"[A-Z][a-z ]{1,9}: +", text)) else ""
+        match = re.match(r"[A-Z][a-z ]{1,9}: +", text)
+        label = match[0] if match else ""
         lines += hang([(GREY, label)], [(GREY if text.isupper() else "", text.removeprefix(label))], width)
     return lines
 
@@ -255,7 +271,7 @@ class ChoicePage(DetailPage):
 def candidates(overview: Overview, subject: Subject, action: str) -> list[Item]:
     """The replicas that can serve an action. A shell needs a container that may be running."""
     excluded = {"dead", "missing", "waiting", "completed"} if action == "shell" else set()
-    return [one for one in overview.replicas_of(subject) if one["state"] not in excluded]
+    return [replica for replica in overview.replicas_of(subject) if replica["state"] not in excluded]
 
 
 class _ReplicaTable:
@@ -264,16 +280,19 @@ class _ReplicaTable:
     def __init__(self, overview: Overview, replicas: list[Item], query: str) -> None:
         self.overview = overview
         self.query = query
-        nodes = {id: one["name"] for id, one in overview.nodes.items()}
+        nodes = {id: node["name"] for id, node in overview.nodes.items()}
         self._nodes = nodes
         for word in query.casefold().split():
             replicas = [
-                one for one in replicas if word in f"{one['id']} {one['state']} {nodes.get(one['node'], '')}".casefold()
+                replica
+                for replica in replicas
+                if word in f"{replica['id']} {replica['state']} {nodes.get(replica['node'], '')}".casefold()
             ]
         self._replicas = sorted(
-            replicas, key=lambda one: (one["state"] in HEALTHY, one["service"], len(one["id"]), one["id"])
+            replicas,
+            key=lambda replica: (replica["state"] in HEALTHY, replica["service"], len(replica["id"]), replica["id"]),
         )
-        self.rows = [(one["id"],) for one in self._replicas]
+        self.rows = [(replica["id"],) for replica in self._replicas]
         self._name_width = 2 + max([len("REPLICA"), *(cells(id) for (id,) in self.rows)])
         self._node_width = 2 + max([len("NODE"), *map(cells, nodes.values())])
 
@@ -305,7 +324,7 @@ def _node_facts(node: Item | None, now_s: float, width: int) -> list[Line]:
         "Machine": node["machine"],
         "Node ID": node["nodeId"],
     }
-    facts = {one.label: one.summary(node) for one in RESOURCES if node[one.field]}
+    facts = {resource.label: resource.summary(node) for resource in RESOURCES if node[resource.field]}
     if disk := node.get("disk"):
         facts["Disk"] = [*disk_figures(node, width), (GREY, f", {elapsed(now_s - disk['measuredSeconds'])} ago")]
     facts |= {label: [("", text)] for label, text in texts.items() if text}
@@ -324,7 +343,7 @@ class EventsPage(Page):
     def lines(self, state: State, width: int, height: int) -> list[Line]:
         events = _events(state, self.query)
         self.focus.fill(
-            [(str(one["seq"]),) for one in events],
+            [(str(event["seq"]),) for event in events],
             lambda row, selected: hang(*event_parts(events[row], state.now_s, bool(selected)), width),
         )
         return self._framed(self.focus, width, height) or self._nothing("There are no events.", width)
@@ -333,7 +352,9 @@ class EventsPage(Page):
 def _events(state: State, query: str) -> list[Item]:
     events = list(reversed(state.events))
     for word in query.casefold().split():
-        events = [one for one in events if word in f"{one['key']} {one['reason']} {one['message']}".casefold()]
+        events = [
+            event for event in events if word in f"{event['key']} {event['reason']} {event['message']}".casefold()
+        ]
     return events
 
 

@@ -33,13 +33,18 @@ class Pane:
 
     @property
     def selected(self) -> str:
-        return self.rows[self._row][min(self._column, len(self.rows[self._row]) - 1)] if self.rows else ""
+        """The ID of the selected item, or "" in an empty pane."""
+        if not self.rows:
+            return ""
+        row = self.rows[self._row]
+        return row[min(self._column, len(row) - 1)]
 
     def fill(self, rows: Sequence[Row], draw: Draw) -> None:
         """Set the contents. If the selected item is gone, the item in its place is selected."""
         selected = self.selected
         before = self._row
-        self.rows, self._draw = rows, cache(draw)
+        self.rows = rows
+        self._draw = cache(draw)
         self._row = max(0, min(before, len(rows) - 1))
         if self.selected != selected:
             places = ((number, row.index(selected)) for number, row in enumerate(rows) if selected in row)
@@ -120,13 +125,18 @@ class Pane:
             lines += self._draw(row, self.selected if focused and row == self._row else "")
             row += 1
         if len(self.rows) == 1:
-            self._above, self._below = self._offset, max(0, len(lines) - end)
+            self._above = self._offset
+            self._below = max(0, len(lines) - end)
         else:
-            self._above = sum(map(len, self.rows[: self._top + (self._offset > 0)]))
-            self._below = sum(map(len, self.rows[row - (len(lines) > end) :]))
+            # A row that is cut off counts as hidden.
+            first_whole = self._top + 1 if self._offset > 0 else self._top
+            first_below = row - 1 if len(lines) > end else row
+            self._above = sum(map(len, self.rows[:first_whole]))
+            self._below = sum(map(len, self.rows[first_below:]))
         return lines[self._offset : end]
 
     def _scroll(self) -> None:
+        """Scroll just enough to show the selected row, and to leave no free lines below the last row."""
         self._top = max(min(self._top, self._row), self._first_visible(self._row))
         if not self._moved and self._top:
             self.rewind()
@@ -135,9 +145,13 @@ class Pane:
         self._offset = max(0, min(self._offset, self._size(self._row) - self._height))
 
     def _first_visible(self, last: int) -> int:
+        """The first row that fits into the pane if `last` is at its bottom."""
         row = last
         used = self._size(last)
-        while row and (used := used + self._size(row - 1)) <= self._height:
+        while row:
+            used += self._size(row - 1)
+            if used > self._height:
+                break
             row -= 1
         return row
 

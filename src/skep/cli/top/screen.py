@@ -21,7 +21,10 @@ class Action:
 
 
 class Screen:
-    """Keys apply to the last frame, so they act on what the user saw."""
+    """The open pages, the search prompt and the footer.
+
+    Keys apply to the last frame, so they act on what the user saw.
+    """
 
     def __init__(self) -> None:
         self._pages: list[Page] = [OverviewPage()]
@@ -43,7 +46,9 @@ class Screen:
 
     def frame(self, state: State, width: int, height: int) -> list[Line]:
         """Exactly `height` lines of `width` columns."""
-        self._state, self._size, self._filled = state, (width, height), (self.page, self.page.query)
+        self._state = state
+        self._size = (width, height)
+        self._filled = (self.page, self.page.query)
         status = [(GREEN, "●"), (GREY, " Live")] if width >= 50 and not state.outage else []
         head = [spread(self.page.title(state.overview), status, width)]
         banner = _outage_banner(state, width)[: max(1, height // 6)] if state.outage else []
@@ -61,9 +66,9 @@ class Screen:
         if self._typing:
             hints = _hints(("Enter keep", "Esc clear"), width) if width - len(query) > 30 else []
             return spread([(BOLD, "/"), ("", query[-max(1, width - 2) :]), (SELECTED, " ")], hints, width)
-        keys = [one for one in self.page.hints if not (self._state.outage and one.split()[0] in {"l", "s"})]
+        keys = [hint for hint in self.page.hints if not (self._state.outage and hint.split()[0] in {"l", "s"})]
         if query:
-            keys = ["Esc clear", *(one for one in keys if one.split()[0] != "Esc")]
+            keys = ["Esc clear", *(hint for hint in keys if hint.split()[0] != "Esc")]
         left = [(SELECTED, f"/{query}"), ("", "  ")] if query else []
         right = _hints(("? help", "q quit"), width)
         return spread(left + _hints(keys, width - width_of(left + right) - 2), right, width)
@@ -141,7 +146,10 @@ class Screen:
         return (kind, id), overview.nodes[id]["name"] if kind == "node" else id
 
     def _describe(self) -> None:
-        """A replica leads from its workload to its node, and from its node to its workload."""
+        """Open the detail page of the selection.
+
+        A replica leads from its workload to its node, and from its node to its workload.
+        """
         if (selection := self._selection()) is None:
             return
         subject, name = selection
@@ -157,6 +165,7 @@ class Screen:
             self._pages.append(DetailPage(subject, name))
 
     def _run(self, action: str) -> Action | None:
+        """The action for the selection's logs or shell. None after showing a notice or a choice of replicas instead."""
         selection = self._selection()
         if self._state.outage or selection is None:
             outage = f"{self._state.stale_cause or 'The server is unreachable'}."
@@ -186,7 +195,8 @@ def complete_frame(state: State, width: int) -> list[Line]:
 
 
 def _outage_banner(state: State, width: int) -> list[Line]:
-    cause, remedy = (state.stale_cause, "Waiting") if state.stale_cause else ("No connection", "Reconnecting")
+    cause = state.stale_cause or "No connection"
+    remedy = "Waiting" if state.stale_cause else "Reconnecting"
     text = f"{cause}. This screen is {elapsed(state.age_s)} old. {remedy}…"
     return [[(f"{AMBER} {SELECTED}", text.ljust(width))], *wrap([("", state.outage)], width)]
 

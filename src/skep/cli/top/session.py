@@ -53,6 +53,7 @@ class Session:
                 self._open_shell(action.target)
 
     def _browse(self) -> Action:
+        """Draw frames and handle keys, until a key asks to leave the screen."""
         screen = self._screen
         terminal = self._terminal
         while True:
@@ -72,7 +73,10 @@ class Session:
                     return action
 
     def _follow_logs(self, group: str, target: str) -> None:
-        """Logs go to the normal screen, where the terminal can scroll and search them."""
+        """Run `skep GROUP logs TARGET --follow` until it exits or the user interrupts it.
+
+        Logs go to the normal screen, where the terminal can scroll and search them.
+        """
         arguments = [group, "logs", target, "--follow", "--tail", str(LOG_LINES)]
         with self._command(arguments, "Esc returns", subprocess.DEVNULL) as process:
             while key := self._await_interruption(process):

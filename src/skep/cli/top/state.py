@@ -19,6 +19,7 @@ Item = dict[str, Any]
 """An object from the API. model/overview.py describes the fields."""
 Items = dict[str, Item]
 Checkpoint = Callable[[Item], Item]
+"""Returns the item that it gets, and may first pause the calling thread."""
 Subject = tuple[str, str]
 """The kind and ID of an item, such as ("workload", "web")."""
 
@@ -29,7 +30,7 @@ ATTENTIONS = ("needs-you", "under-way", "on-purpose")
 SECTIONS = (*ATTENTIONS, "resolved")
 HEALTHY = frozenset({"old", "running", "completed"})
 ID_WORD_MIN = 4
-"""A shorter search word, such as `db`, would match IDs by chance."""
+"""The shortest search word that is compared with IDs. A shorter one, such as `db`, would match by chance."""
 RESOLVED_S = 20.0
 """A resolved problem stays on the screen for this long."""
 
@@ -84,13 +85,13 @@ class Overview:
         for name, order in _ORDERS.items():
             if message[name] or removed.get(name):
                 items = _merged(getattr(new, name), message[name], removed.get(name, ()))
-                setattr(new, name, {one["id"]: one for one in sorted(map(checkpoint, items.values()), key=order)})
+                setattr(new, name, {item["id"]: item for item in sorted(map(checkpoint, items.values()), key=order)})
         if new.services is not self.services:
-            new.scheduled = frozenset(id for id, one in new.services.items() if one.get("schedule"))
+            new.scheduled = frozenset(id for id, service in new.services.items() if service.get("schedule"))
             new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
         if new.nodes is not self.nodes:
             new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")
-            new.name_widths = {id: cells(one["name"]) for id, one in new.nodes.items()}
+            new.name_widths = {id: cells(node["name"]) for id, node in new.nodes.items()}
         new._update_replicas(message["replicas"], removed.get("replicas", ()), checkpoint)
         new._update_problems(message["problems"], removed.get("problems", ()), message["atSeconds"])
         new.notable_nodes = new._rank_nodes()
@@ -99,31 +100,39 @@ class Overview:
     def _rank_nodes(self) -> dict[str, int]:
         """The rank of each node to watch: not ready or stale, with an unhealthy replica, or with another problem."""
         ranks = {id: 2 for kind, id in self.attention if kind == "node"}
-        ranks |= {one["node"]: 1 for one in self.unhealthy.values()}
+        ranks |= {replica["node"]: 1 for replica in self.unhealthy.values()}
         stale = {id for id, cluster in self.clusters.items() if cluster["stale"]}
-        return ranks | {id: 0 for id, one in self.nodes.items() if one["state"] != "ready" or one["cluster"] in stale}
+        return ranks | {
+            id: 0 for id, node in self.nodes.items() if node["state"] != "ready" or node["cluster"] in stale
+        }
 
     def _update_replicas(self, changed: list[Item], removed: Iterable[str], checkpoint: Checkpoint) -> None:
-        ids = chain(removed, (checkpoint(one)["id"] for one in changed))
+        """Apply changed and removed replicas to all indexes. Those of the earlier version stay untouched."""
+        ids = chain(removed, (checkpoint(replica)["id"] for replica in changed))
         outdated = [self.replicas[id] for id in ids if id in self.replicas]
         services = _reindexed(self.by_service, "service", outdated, map(checkpoint, changed))
         nodes = _reindexed(self.by_node, "node", outdated, map(checkpoint, changed))
-        self.by_service, self.by_node = _nonempty(self.by_service | services), _nonempty(self.by_node | nodes)
+        self.by_service = _nonempty(self.by_service | services)
+        self.by_node = _nonempty(self.by_node | nodes)
         self.nodes_of = _nonempty(self.nodes_of | _linked(services, "node", checkpoint))
         self.services_on = _nonempty(self.services_on | _linked(nodes, "service", checkpoint))
-        unhealthy = (one for one in map(checkpoint, changed) if one["state"] not in HEALTHY)
-        self.unhealthy = _merged(self.unhealthy, unhealthy, (one["id"] for one in outdated))
+        unhealthy = (replica for replica in map(checkpoint, changed) if replica["state"] not in HEALTHY)
+        self.unhealthy = _merged(self.unhealthy, unhealthy, (replica["id"] for replica in outdated))
         self.replicas = _merged(self.replicas, map(checkpoint, changed), removed)
 
     def _update_problems(self, changed: list[Item], removed: Iterable[str], now_s: float) -> None:
+        """Apply changed and removed problems.
+
+        A removed one stays for a while as resolved, unless a wider problem covers it or its cluster cannot be read.
+        """
         resolved = [self.problems[id] | {"resolvedSeconds": now_s} for id in removed if id in self.problems]
         problems = _merged(self.problems, resolved + changed, ()).values()
-        ended = [one for one in problems if "resolvedSeconds" in one]
-        covered = {id for one in problems for id in self._covered_by(one)} if ended else set()
-        replaced = {one["id"] for one in ended if one["id"] in covered or self.is_stale(one)}
-        shown = [one for one in problems if is_shown(one, now_s) and one["id"] not in replaced]
-        shown.sort(key=lambda one: (SECTIONS.index(section_of(one)), one["sinceSeconds"], one["id"]))
-        self.problems = {one["id"]: one for one in shown}
+        ended = [entry for entry in problems if "resolvedSeconds" in entry]
+        covered = {id for entry in problems for id in self._covered_by(entry)} if ended else set()
+        replaced = {entry["id"] for entry in ended if entry["id"] in covered or self.is_stale(entry)}
+        shown = [entry for entry in problems if is_shown(entry, now_s) and entry["id"] not in replaced]
+        shown.sort(key=lambda entry: (SECTIONS.index(section_of(entry)), entry["sinceSeconds"], entry["id"]))
+        self.problems = {entry["id"]: entry for entry in shown}
         self.attention = {
             subject: problem["attention"] for problem in reversed(self.unresolved()) for subject in _subjects(problem)
         }
@@ -144,13 +153,15 @@ class Overview:
         return bool(self.clusters.get(item["cluster"], {}).get("stale"))
 
     def unresolved(self) -> list[Item]:
-        return [one for one in self.problems.values() if "resolvedSeconds" not in one]
+        return [problem for problem in self.problems.values() if "resolvedSeconds" not in problem]
 
     def problems_of(self, subject: Subject) -> list[Item]:
         """The subject's own problems, and those that affect it."""
         kind, id = subject
         return [
-            one for one in self.unresolved() if subject in _subjects(one) or (kind == "node" and id in one["nodes"])
+            problem
+            for problem in self.unresolved()
+            if subject in _subjects(problem) or (kind == "node" and id in problem["nodes"])
         ]
 
     def replicas_of(self, subject: Subject) -> list[Item]:
@@ -163,15 +174,15 @@ _ORDERS: dict[str, Callable[[Item], Any]] = {
     "clusters": itemgetter("id"),
     "groups": itemgetter("id"),
     "uses": itemgetter("id"),
-    "nodes": lambda one: (
-        not one["cluster"],
-        one["cluster"],
-        one["role"] != "manager",
-        one["group"],
-        natural(one["name"]),
+    "nodes": lambda node: (
+        not node["cluster"],
+        node["cluster"],
+        node["role"] != "manager",
+        node["group"],
+        natural(node["name"]),
     ),
-    "services": lambda one: (one["cluster"], natural(one["id"])),
-    "unmanaged": lambda one: (one["cluster"], natural(one["name"])),
+    "services": lambda service: (service["cluster"], natural(service["id"])),
+    "unmanaged": lambda stack: (stack["cluster"], natural(stack["name"])),
 }
 
 
@@ -193,20 +204,20 @@ def _merged(items: Items, changed: Iterable[Item], removed: Iterable[str]) -> It
     items = items.copy()
     for id in removed:
         items.pop(id, None)
-    for one in changed:
-        items[one["id"]] = one
+    for item in changed:
+        items[item["id"]] = item
     return items
 
 
 def _reindexed(index: dict[str, Items], by: str, outdated: list[Item], changed: Iterable[Item]) -> dict[str, Items]:
     """New versions of the index's entries that change."""
-    touched = {key: index[key].copy() for key in {one[by] for one in outdated}}
-    for one in outdated:
-        touched[one[by]].pop(one["id"], None)
-    for one in changed:
-        if (key := one[by]) not in touched:
+    touched = {key: index[key].copy() for key in {item[by] for item in outdated}}
+    for item in outdated:
+        touched[item[by]].pop(item["id"], None)
+    for item in changed:
+        if (key := item[by]) not in touched:
             touched[key] = dict(index.get(key, {}))
-        touched[key][one["id"]] = one
+        touched[key][item["id"]] = item
     return touched
 
 
@@ -262,7 +273,9 @@ class Search:
     def _match_ids(self) -> None:
         """A word also matches a node if its node ID or machine ID contains it."""
         for bit, word in enumerate(reversed(self._words)):
-            for id, node in self.overview.nodes.items() if len(word) >= ID_WORD_MIN else ():
+            if len(word) < ID_WORD_MIN:
+                continue
+            for id, node in self.overview.nodes.items():
                 if word in node["machine"].casefold() or word in node["nodeId"]:
                     self._nodes[id] &= ~(1 << bit)
 
@@ -273,18 +286,27 @@ class Search:
         missing = self._missing_words(_search_texts(problems, "name", "cause", "error"))
         for id, problem in problems.items():
             for masks, name in ((self._services, "services"), (self._nodes, "nodes")):
-                for other in problem[name] if missing[id] else ():
+                if not missing[id]:
+                    break
+                for other in problem[name]:
                     missing[id] &= masks.get(other, self._all)
         return [problem for id, problem in problems.items() if not missing[id]]
 
     def replicas_of(self, subject: Subject) -> list[Item]:
+        """The replicas of a workload or on a node that match the query."""
         replicas = self.overview.replicas_of(subject)
         kind, id = subject
-        own, others, link = (
-            (self._nodes, self._services, "service") if kind == "node" else (self._services, self._nodes, "node")
-        )
-        missing = own[id]
-        return [one for one in replicas if not missing & others.get(one[link], missing)] if missing else replicas
+        if kind == "node":
+            missing = self._nodes[id]
+            others = self._services
+            link = "service"
+        else:
+            missing = self._services[id]
+            others = self._nodes
+            link = "node"
+        if not missing:
+            return replicas
+        return [replica for replica in replicas if not missing & others.get(replica[link], missing)]
 
 
 def _search_texts(items: Items, *fields: str) -> dict[str, str]:

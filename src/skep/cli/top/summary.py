@@ -35,8 +35,11 @@ SINCE_WIDTH = len("for 119 min")
 def verdict(overview: Overview) -> str:
     """One sentence about all services."""
     services = [*overview.services.values()]
-    others = [one for one in services if not one.get("stopped") or one["ready"] or overview.is_stale(one)]
-    if not (stopped := len(services) - len(others)):
+    others = [
+        service for service in services if not service.get("stopped") or service["ready"] or overview.is_stale(service)
+    ]
+    stopped = len(services) - len(others)
+    if not stopped:
         return _verdict(overview, services)
     if others:
         return f"{_verdict(overview, others)}; {stopped} {'is' if stopped == 1 else 'are'} stopped"
@@ -45,8 +48,8 @@ def verdict(overview: Overview) -> str:
 
 def _verdict(overview: Overview, services: Sequence[Item]) -> str:
     stale = {id for id, cluster in overview.clusters.items() if cluster["stale"]}
-    unknown = sum(one["cluster"] in stale for one in services)
-    short = sum(one["ready"] < one["desired"] and one["cluster"] not in stale for one in services)
+    unknown = sum(service["cluster"] in stale for service in services)
+    short = sum(service["ready"] < service["desired"] and service["cluster"] not in stale for service in services)
     if len(services) == 1:
         name = services[0]["id"]
         text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}at its count"
@@ -66,29 +69,32 @@ def _verdict(overview: Overview, services: Sequence[Item]) -> str:
 
 def urgent_count(overview: Overview) -> int:
     """The number of problems that need the user."""
-    return sum(one["attention"] == "needs-you" for one in overview.unresolved())
+    return sum(problem["attention"] == "needs-you" for problem in overview.unresolved())
 
 
 @lru_cache(maxsize=1)
 def totals(overview: Overview) -> list[Line]:
     """The counts of replicas, nodes and managers, and the resources of the ready nodes."""
     parts: list[Line] = []
-    last_known = [(GREY, " last known")] if any(one["stale"] for one in overview.clusters.values()) else []
+    last_known = [(GREY, " last known")] if any(cluster["stale"] for cluster in overview.clusters.values()) else []
     if services := overview.services.values():
-        count = f"{sum(one['ready'] for one in services)}/{sum(one['desired'] for one in services)}"
-        parts.append([(GREY, "Replicas "), ("", count), *last_known])
-    ready = [one for one in overview.nodes.values() if one["state"] == "ready"]
+        ready_replicas = sum(service["ready"] for service in services)
+        desired_replicas = sum(service["desired"] for service in services)
+        parts.append([(GREY, "Replicas "), ("", f"{ready_replicas}/{desired_replicas}"), *last_known])
+    ready = [node for node in overview.nodes.values() if node["state"] == "ready"]
     if overview.nodes:
         parts.append([(GREY, "Nodes "), ("", f"{len(ready)}/{len(overview.nodes)}"), *last_known])
-    swarms = [one for one in overview.clusters.values() if one["managers"] and not one["stale"]]
+    swarms = [cluster for cluster in overview.clusters.values() if cluster["managers"] and not cluster["stale"]]
     if swarms:
-        weakest = min(swarms, key=lambda one: one["managersMayFail"])
-        count = f"{sum(one['managersReachable'] for one in swarms)}/{sum(one['managers'] for one in swarms)}"
+        weakest = min(swarms, key=lambda cluster: cluster["managersMayFail"])
+        reachable = sum(swarm["managersReachable"] for swarm in swarms)
+        managers = sum(swarm["managers"] for swarm in swarms)
+        count = f"{reachable}/{managers}"
         where = f" in {weakest['id']}" if len(swarms) > 1 else ""
         parts.append(
             [(GREY, "Managers "), ("", count), (GREY, f", {weakest['managersMayFail'] or 'none'} may fail{where}")]
         )
-    if sized := [one for one in ready if one["cpus"]]:
+    if sized := [node for node in ready if node["cpus"]]:
         parts += [[(GREY, f"{resource.label} "), *resource.summary(*sized)] for resource in RESOURCES]
     return parts
 
@@ -101,7 +107,7 @@ class ProblemList:
         self._problems = problems
         self._width = width
         self._complete = complete
-        self._name_width = min(36, max((cells(one["name"]) for one in problems), default=0) + 8)
+        self._name_width = min(36, max((cells(problem["name"]) for problem in problems), default=0) + 8)
 
     def draw(self, row: int, selected: str) -> list[Line]:
         problem = self._problems[row]
@@ -115,6 +121,7 @@ class ProblemList:
         return beside([(heading, HEADING_WIDTH), (mark, 1), (self._body(problem, selected, width), width)])
 
     def _body(self, problem: Item, selected: str, width: int) -> list[Line]:
+        """The problem without its heading and sign: in columns on a wide screen, otherwise as wrapped text."""
         count = ready_count(self._state.overview, (problem["kind"], problem["subject"]))
         name = [(SELECTED if selected else BOLD, problem["name"]), *([("", " "), count] if count[1] else [])]
         if "resolvedSeconds" in problem:
@@ -129,9 +136,10 @@ class ProblemList:
             else:
                 lines = wrap([*name, ("", "  "), cause], width - SINCE_WIDTH - 1)
                 lines[0] = spread(lines[0], [(GREY, since)], width)
-            return (
-                lines + self._notes(problem, width) + (hang([(GREY, "→ ")], join(steps, ", "), width) if steps else [])
-            )
+            lines += self._notes(problem, width)
+            if steps:
+                lines += hang([(GREY, "→ ")], join(steps, ", "), width)
+            return lines
         steps_width = width * 3 // 10
         cause_width = width - self._name_width - SINCE_WIDTH - steps_width - 6
         spare = max(0, cause_width - CAUSE_WIDTH_MAX)
@@ -180,7 +188,7 @@ def unmanaged_lines(stacks: Sequence[Item], row: int, selected: str, width: int)
     stack = stacks[row]
     heading = [] if row else wrap([(BOLD, "Not managed by skep"), (GREY, "  adopt a stack with its file")], width)
     name = [(SELECTED if selected else "", stack["name"]), (GREY, f" {counted(stack['services'], 'service')}")]
-    label_width = min(width // 2, 14 + max(cells(one["name"]) for one in stacks))
+    label_width = min(width // 2, 14 + max(cells(other["name"]) for other in stacks))
     return heading + hang([("", "  "), *fit(name, label_width)], [("", stack["command"])], width)
 
 
@@ -189,7 +197,6 @@ def event_parts(event: Item, now_s: float, selected: bool = False) -> tuple[Line
     when = time.strftime(
         "%H:%M:%S" if now_s - event["atSeconds"] < 86400 else "%b %d  ", time.localtime(event["atSeconds"])
     )
-    return [(SELECTED if selected else GREY, when), (GREY, f"  {event['key']:<18}  ")], [
-        (GREY, f"{event['reason']}: "),
-        ("", localised(event["message"])),
-    ]
+    label = [(SELECTED if selected else GREY, when), (GREY, f"  {event['key']:<18}  ")]
+    message = [(GREY, f"{event['reason']}: "), ("", localised(event["message"]))]
+    return label, message

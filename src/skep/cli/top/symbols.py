@@ -39,7 +39,7 @@ GLYPHS = {
     "completed": (GREY, "✓"),
 }
 PACKED = {"■": "▪", "□": "▫"}
-"""Without spaces between them, large squares would merge into a bar."""
+"""The glyphs for a row without spaces, in which large squares would merge into a bar."""
 SIGNS = {"needs-you": (RED, "▲"), "under-way": (BLUE, "◷"), "on-purpose": (GREY, "‖")}
 HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}
 
@@ -58,12 +58,15 @@ def glyph(state: str, inverted: bool = False) -> Span:
 
 def glyphs(replicas: Sequence[Item], width: int, highlight: str = "") -> list[Line]:
     """One glyph for each replica. Replicas of the service `highlight` are inverted."""
-    spans = [glyph(one["state"], one["service"] == highlight) for one in sorted(replicas, key=itemgetter("id"))]
+    spans = [
+        glyph(replica["state"], replica["service"] == highlight) for replica in sorted(replicas, key=itemgetter("id"))
+    ]
     return _arrange(tuple(spans), max(1, width))
 
 
 @lru_cache(maxsize=512)
 def _arrange(spans: tuple[Span, ...], width: int) -> list[Line]:
+    """Lay out glyphs with spaces if two lines hold them, else packed, and beyond `GLYPH_LINES_MAX` as counts."""
     if len(spans) > width * GLYPH_LINES_MAX:
         return flow(([(style, f"{shape}×{count}")] for (style, shape), count in Counter(spans).items()), width, " ")
     across = (width + 1) // 2
@@ -84,7 +87,7 @@ def sign(overview: Overview, subject: Subject) -> Span:
 
 
 def ready_count(overview: Overview, subject: Subject) -> Span:
-    """`5/6` for a workload or group, otherwise an empty text. `?/6` if its cluster cannot be read."""
+    """The ready count of a workload or group: `5/6`, or `?/6` if its cluster cannot be read. Empty for others."""
     kind, id = subject
     item = {"workload": overview.services, "group": overview.groups}.get(kind, {}).get(id)
     if item is None:
@@ -118,7 +121,9 @@ def node_status(overview: Overview, node: Item, width: int) -> Span:
         return f"{AMBER} {BOLD}", "stale"
     word = node["state"] if node["state"] != "ready" else node["availability"]
     if word in {"active", ""}:
-        return GREY, "" if not node["leader"] else SWARM_LEADER if width >= len(SWARM_LEADER) else "*"
+        if not node["leader"]:
+            return GREY, ""
+        return GREY, SWARM_LEADER if width >= len(SWARM_LEADER) else "*"
     subject = ("node", node["id"])
     colour, _ = sign(overview, subject if subject in overview.attention else ("group", node["group"]))
     return f"{colour} {BOLD}", word
@@ -135,10 +140,10 @@ class Resource:
     text: Callable[[float], str]
 
     def reserved(self, *nodes: Item, percent: bool = False) -> Span:
-        """`1.5/4`, or a percentage. `-` if the total is unknown."""
+        """The nodes' reserved amount, as `1.5/4` or as a percentage. `-` if the total is unknown."""
         field = f"{self.field}Reserved"
-        part = sum([one[field] for one in nodes])
-        total = sum([one[self.field] for one in nodes])
+        part = sum([node[field] for node in nodes])
+        total = sum([node[self.field] for node in nodes])
         style, text = _percent(part, total)
         if percent or not total:
             return style, text
@@ -146,13 +151,13 @@ class Resource:
 
     def measured(self, *nodes: Item) -> list[Item]:
         field = f"{self.field}Used"
-        return [one for one in nodes if one[field] is not None]
+        return [node for node in nodes if node[field] is not None]
 
     def used(self, *nodes: Item) -> Span:
         """The percentage in use on the measured nodes, or `-`."""
         field = f"{self.field}Used"
         measured = self.measured(*nodes)
-        return _percent(sum([one[field] for one in measured]), sum([one[self.field] for one in measured]))
+        return _percent(sum([node[field] for node in measured]), sum([node[self.field] for node in measured]))
 
     def bar(self, node: Item, width: int) -> Span:
         share = (node[f"{self.field}Used"] or 0) / (node[self.field] or 1)
@@ -166,15 +171,16 @@ class Resource:
         return line
 
     def of_service(self, service: Item, use: Item | None) -> Line:
-        """`200M/512M`: the most that a replica uses, and its limit."""
+        """The most that one of the service's replicas uses, and its limit: `200M/512M`."""
         limit = service.get(f"{self.field}Limit", 0)  # an older server reports none
         used = GREY, "-"
         if use:
-            used = _percent(use[f"{self.field}Max"], limit)[0] if limit else "", self._figure(use, "Max")
+            style = _percent(use[f"{self.field}Max"], limit)[0] if limit else ""
+            used = style, self._figure(use, "Max")
         return [used, (GREY, f"/{self.text(limit)}" if limit else "")]
 
     def service_summary(self, service: Item, use: Item) -> Line:
-        """The same, with the total of several replicas."""
+        """Like `of_service`, with the total of several replicas."""
         line = self.of_service(service, use)
         replicas = use["replicas"]
         if replicas > 1:
@@ -192,7 +198,7 @@ RESOURCES = (
 
 
 def disk_figures(node: Item, width: int) -> Line:
-    """`41%, 12GiB free`, or only the level if that does not fit."""
+    """The node's disk use as `41%, 12GiB free`, or only the level if that does not fit."""
     if not (disk := node.get("disk")):  # an older server reports none
         return [(GREY, "-")]
     level = _percent(disk["percent"], 100)

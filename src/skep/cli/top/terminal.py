@@ -29,9 +29,9 @@ KEY_NAMES = {"c-m": "enter", "c-j": "enter", "c-i": "tab", "c-h": "backspace"}
 SIGNAL_KEYS: dict[int, str] = {signal.SIGTSTP: "c-z", signal.SIGWINCH: "c-l", signal.SIGCONT: "c-l"}
 SAVE_TITLE = "\x1b[22;0t"
 RESTORE_TITLE = "\x1b[23;0t"
+# Terminals that support synchronized output show all between these two at once.
 BEGIN_FRAME = "\x1b[?2026h"
 END_FRAME = "\x1b[?2026l"
-"""Terminals that support synchronized output show the frame at once."""
 
 
 def supports_unicode() -> bool:
@@ -151,7 +151,10 @@ class Terminal(Printer):
         return keys
 
     def _read(self, timeout_s: float) -> list[str]:
-        """The parser holds back an escape character until more input or a flush decides its meaning."""
+        """The keys and signals that arrive within the timeout.
+
+        The parser holds back an escape character until more input or a flush decides its meaning.
+        """
         keyboard = self._input.fileno()
         ready, _, _ = select.select([keyboard], [], [], timeout_s)
         self._may_hold_escape = bool(ready)

@@ -29,9 +29,9 @@ _ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑�
 
 
 def to_ascii(text: str) -> str:
-    """Replace all other characters without changing the width."""
+    """Replace all characters outside ASCII, without changing the width."""
     text = text.translate(_ASCII)
-    return text if text.isascii() else "".join(one if one.isascii() else "?" * cells(one) for one in text)
+    return text if text.isascii() else "".join(char if char.isascii() else "?" * cells(char) for char in text)
 
 
 def text_of(line: Line) -> str:
@@ -49,8 +49,10 @@ def fit(line: Line, width: int) -> Line:
     spare = width - width_of(line)
     if spare >= 0:
         return [*line, ("", " " * spare)] if spare else line
+    if width <= 0:
+        return []
     kept: Line = []
-    for style, text in line if width > 0 else ():
+    for style, text in line:
         if _width(text) >= width:
             return kept + fit([(style, cut(f"{text} ", width))], width)
         kept.append((style, text))
@@ -94,7 +96,7 @@ def wrap(line: Line, width: int) -> list[Line]:
                 if used or len(lines) == 1 or not piece.isspace():
                     lines[-1].append((style, piece))
                     used += _width(piece)
-    return [one for one in lines if one]
+    return [wrapped for wrapped in lines if wrapped]
 
 
 def hang(label: Line, text: Line, width: int) -> list[Line]:
@@ -142,4 +144,10 @@ def counted(count: int, noun: str) -> str:
 
 def amount(value: float) -> str:
     """Format with fewer decimals for larger values: `0.25`, `1.5`, `24`."""
-    return f"{round(value, 2 if value < 1 else 1 if value < 10 else 0):g}"
+    if value < 1:
+        decimals = 2
+    elif value < 10:
+        decimals = 1
+    else:
+        decimals = 0
+    return f"{round(value, decimals):g}"
