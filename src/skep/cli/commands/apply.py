@@ -60,7 +60,7 @@ def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, for
     plans = show_plans(
         client, {"files": read_specs(names, StackFlags(**stack_flags)), "adopt": adopt, "resolve": resolve}, form
     )
-    return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
+    return 1 if any(planned["change"] != "unchanged" or planned["actions"] for planned in plans) else 0
 
 
 def delete(
@@ -93,7 +93,8 @@ def delete(
       skep delete -f stack.yml --stack shop
     """
     body = {"files": read_specs(names, StackFlags(stack), names_only=True), "cascade": cascade, "orphan": orphan}
-    body |= {"dissolve": True} if dissolve else {}  # older servers refuse the field
+    if dissolve:  # older servers refuse the field
+        body["dissolve"] = True
     if dry_run:
         report_plans(client.post("/v1/delete/plan", with_reason(body, why, if_generation)), form, NOTHING_TO_DELETE)
         return
@@ -222,7 +223,10 @@ def _spec(
 
 
 def _variable(word: str) -> str:
-    """A name without a value takes this process's value. Skipping an unset one would remove it from the workload."""
+    """One --env as NAME=VALUE. A name without a value takes this process's value.
+
+    An unset one is an error: skipping it would remove the variable from the workload.
+    """
     if "=" in word or not word:
         return word
     if word not in os.environ:

@@ -52,7 +52,9 @@ def restore(
       skep volume restore shop_data --at 2026-01-02T15:00 --as shop_before
       skep volume restore shop_data --at 4bba301e --dry-run
     """
-    fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed} | ({"noSave": True} if no_save else {})
+    fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed}
+    if no_save:
+        fields["noSave"] = True
     _transfer(client, name, "restore", fields, **options)
 
 
@@ -126,12 +128,14 @@ def _history_lines(found: View) -> list[str]:
     table = volume_tables.snapshots(found["snapshots"], found["transfers"])
     snapshots = show_whole(table) if found["snapshots"] else nothing
     transfers = show_whole(volume_tables.transfers(found["transfers"])) if found["transfers"] else []
-    notes = [plain(f"Note: {one}") for one in found["notes"]]
+    notes = [plain(f"Note: {note}") for note in found["notes"]]
     policy = [plain(f"Policy: {found['policy']}"), ""] if found["policy"] else []
     return [*policy, *snapshots, *notes, *([""] if snapshots and transfers else []), *transfers]
 
 
 class _Requests(TransferRequests):
+    """The transfer requests about one volume."""
+
     kinds = "backup, restore or move"
 
     def path(self, rest: str) -> str:
@@ -141,7 +145,7 @@ class _Requests(TransferRequests):
         return "skep volume ls"
 
     def planned_source(self, plan: View) -> Mapping[str, object]:
-        """The plan of several volumes has the snapshot of only the first."""
+        """The plan's snapshot. Empty for several volumes, because the plan has the snapshot of only the first."""
         return {} if plan["volumes"][1:] else {"snapshot": plan["snapshot"], "atSeconds": None}
 
     def result(self, ended: View) -> str:
@@ -151,7 +155,7 @@ class _Requests(TransferRequests):
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
         if ended["kind"] == "restore":
-            name = f" as {ended['asName']}" * bool(ended["asName"])
+            name = f" as {ended['asName']}" if ended["asName"] else ""
             source = f"{snapshot} of {moment(ended['snapshotSeconds'])}"
             return f"Volume {volume} is restored{name} on node {ended['target']}, from {source}."
         subject = f"Volumes {', '.join(ended['volumes'])} are" if len(ended["volumes"]) > 1 else f"Volume {volume} is"

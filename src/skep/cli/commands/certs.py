@@ -160,7 +160,9 @@ def revoked(client: Client, form: str) -> None:
       skep certs revoked
     """
     found = client.get(REVOCATIONS)
-    rows = tuple((plain(one["name"]), moment(one["whenSeconds"]), plain(one["who"])) for one in found)
+    rows = tuple(
+        (plain(revocation["name"]), moment(revocation["whenSeconds"]), plain(revocation["who"])) for revocation in found
+    )
     emit(found, form, lambda: show(Table(("NAME", "REVOKED", "BY"), rows), "No certificates are revoked."))
 
 
@@ -176,7 +178,7 @@ def ls(folder: str | None, within_days: int | None, form: str) -> None:
     """
     place = _open_folder(folder)
     now_s = time.time()
-    found = [_view(one, now_s) for one in place.listed(now_s)]
+    found = [_view(listed, now_s) for listed in place.listed(now_s)]
     emit(found, form, lambda: show(certificates(found), f"There are no certificates in {place.path}."))
     if within_days is not None:
         _check(found, within_days)
@@ -186,62 +188,70 @@ def certificates(found: Iterable[View]) -> Table:
     """A line for each certificate."""
     rows = tuple(
         (
-            one["name"],
-            ",".join(one["use"]),
-            one["role"],
-            ",".join(one["addresses"]),
-            _day(one["expiresSeconds"]),
-            str(one["daysLeft"]) if one["expiresSeconds"] else "",
-            one["state"],
-            one["detail"],
+            certificate["name"],
+            ",".join(certificate["use"]),
+            certificate["role"],
+            ",".join(certificate["addresses"]),
+            _day(certificate["expiresSeconds"]),
+            str(certificate["daysLeft"]) if certificate["expiresSeconds"] else "",
+            certificate["state"],
+            certificate["detail"],
         )
-        for one in found
+        for certificate in found
     )
     return Table(("NAME", "USE", "ROLE", "ADDRESSES", "EXPIRES", "DAYS", "STATE", "DETAIL"), rows)
 
 
 def _check(found: Sequence[View], within_days: int) -> None:
-    """Raise Failure if any certificate is broken, expired or about to expire."""
+    """Raise CommandError if any certificate is broken, expired or about to expire."""
     flush()
-    faults = [f"{one['name']} can't be used: {one['detail']}" for one in found if one["state"] == "broken"]
-    for one in found:
-        left = one["daysLeft"]
-        if one["state"] == "expired":
-            faults.append(f"{one['name']} expired on {_day(one['expiresSeconds'])}")
-        elif one["state"] != "broken" and left < within_days:
-            faults.append(f"{one['name']} expires on {_day(one['expiresSeconds'])}, in {left} days")
+    faults = [
+        f"{certificate['name']} can't be used: {certificate['detail']}"
+        for certificate in found
+        if certificate["state"] == "broken"
+    ]
+    for certificate in found:
+        left = certificate["daysLeft"]
+        if certificate["state"] == "expired":
+            faults.append(f"{certificate['name']} expired on {_day(certificate['expiresSeconds'])}")
+        elif certificate["state"] != "broken" and left < within_days:
+            faults.append(f"{certificate['name']} expires on {_day(certificate['expiresSeconds'])}, in {left} days")
     if faults:
         raise CommandError("\n".join(faults))
 
 
-def _view(one: Listed, now_s: float) -> View:
+def _view(listed: Listed, now_s: float) -> View:
     """The JSON form of a certificate. `daysLeft` counts whole days."""
     return {
-        "name": one.name,
-        "path": one.path,
-        "use": one.use.split(",") if one.use else [],
-        "role": one.role,
-        "addresses": list(one.places),
-        "serial": one.serial,
-        "beginsSeconds": int(one.begins_s),
-        "expiresSeconds": int(one.ends_s),
-        "daysLeft": int((one.ends_s - now_s) // DAY_S) if one.ends_s else 0,
-        "state": one.state,
-        "detail": one.fault,
+        "name": listed.name,
+        "path": listed.path,
+        "use": listed.use.split(",") if listed.use else [],
+        "role": listed.role,
+        "addresses": list(listed.places),
+        "serial": listed.serial,
+        "beginsSeconds": int(listed.begins_s),
+        "expiresSeconds": int(listed.ends_s),
+        "daysLeft": int((listed.ends_s - now_s) // DAY_S) if listed.ends_s else 0,
+        "state": listed.state,
+        "detail": listed.fault,
     }
 
 
 def _report(made: Sequence[Listed], form: str, done: str, nothing: str = "") -> None:
     now_s = time.time()
-    emit([_view(one, now_s) for one in made], form, lambda: [f"{done} {_summary(one)}" for one in made] or [nothing])
+    emit(
+        [_view(listed, now_s) for listed in made],
+        form,
+        lambda: [f"{done} {_summary(listed)}" for listed in made] or [nothing],
+    )
 
 
-def _summary(one: Listed) -> str:
-    if one.use == "ca":
-        return f"in {one.path}"
-    role = f" ({one.role})" if one.role else ""
-    at = f", valid at {', '.join(one.places)}" if one.places else ""
-    return f"{one.name}{role} in {one.path}{at}"
+def _summary(listed: Listed) -> str:
+    if listed.use == "ca":
+        return f"in {listed.path}"
+    role = f" ({listed.role})" if listed.role else ""
+    at = f", valid at {', '.join(listed.places)}" if listed.places else ""
+    return f"{listed.name}{role} in {listed.path}{at}"
 
 
 def _day(seconds: float) -> str:

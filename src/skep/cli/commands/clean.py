@@ -1,4 +1,4 @@
-"""`skep cluster clean`."""
+"""The command `cluster clean`, which removes unused images from a cluster's nodes."""
 
 import time
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from skep.model.disks import DiskUse
 from skep.model.sizes import size_text
 
 CLEAN_S = 3600.0
-"""A node may have hundreds of images, and each takes a lookup and a removal."""
+"""The timeout of the request. A node may have hundreds of images, and each takes a lookup and a removal."""
 
 
 def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None:
@@ -43,17 +43,18 @@ def lines(view: View, now_s: float) -> list[str]:
 
 
 def _rows(node: View, dry_run: bool, now_s: float) -> Iterator[tuple[str, ...]]:
-    for action, images in (("remove" if dry_run else "removed", "removed"), ("keep" if dry_run else "kept", "kept")):
-        for one in node[images]:
-            built = age(max(0, now_s - one["createdSeconds"])) if one["createdSeconds"] > 0 else ""
-            yield node["node"], one["name"], built, size_text(one["sizeBytes"]), action, one["detail"]
+    actions = {"removed": "remove" if dry_run else "removed", "kept": "keep" if dry_run else "kept"}
+    for field, action in actions.items():
+        for image in node[field]:
+            built = age(max(0, now_s - image["createdSeconds"])) if image["createdSeconds"] > 0 else ""
+            yield node["node"], image["name"], built, size_text(image["sizeBytes"]), action, image["detail"]
 
 
 def _summary(node: View, dry_run: bool) -> Iterator[str]:
     removed = len(node["removed"])
     kept = node["kept"]
     verb = "would remove" if dry_run else "removed"
-    unknown = sum(one["reason"] == "unknown" for one in kept)
+    unknown = sum(image["reason"] == "unknown" for image in kept)
     if removed:
         yield f"{verb} {removed} of {_images(removed + len(kept))} ({_freed(node)})."
     elif not node["error"]:
@@ -67,20 +68,25 @@ def _summary(node: View, dry_run: bool) -> Iterator[str]:
 
 
 def _images(count: int) -> str:
-    return f"{count} image{'s' * (count != 1)}"
+    return f"{count} image" if count == 1 else f"{count} images"
 
 
 def _freed(node: View) -> str:
+    """The space that the removal frees, which is known only as a range."""
     least = size_text(node["freedMinBytes"])
     most = size_text(node["freedMaxBytes"])
-    return most if least == most else f"{least} to {most}" if node["freedMinBytes"] else f"up to {most}"
+    if least == most:
+        return most
+    return f"{least} to {most}" if node["freedMinBytes"] else f"up to {most}"
+
+
+def _disk_use(disk: View | None) -> DiskUse | None:
+    return DiskUse(disk["sizeBytes"], disk["usedBytes"], disk["freeBytes"]) if disk else None
 
 
 def _disk(node: View) -> Iterator[str]:
-    before, after = (
-        one and DiskUse(one["sizeBytes"], one["usedBytes"], one["freeBytes"])
-        for one in (node["diskBefore"], node["diskAfter"])
-    )
+    before = _disk_use(node["diskBefore"])
+    after = _disk_use(node["diskAfter"])
     if node["diskError"]:
         yield f"Disk not measured: {node['diskError']}"
     elif now := after or before:

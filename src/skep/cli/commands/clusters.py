@@ -59,10 +59,10 @@ def cluster_accept(client: Client, name: str, swarm: str, why: str, form: str) -
       skep cluster accept prod 8x1kq3v0m2ehw7n4c5dzr9tfa
     """
     view = client.post(f"/v1/clusters/{quoted(name)}/accept", {"swarm": swarm, "why": why})
-    told = f"Cluster {name} is now Swarm {swarm}. skep creates its services there."
+    result = f"Cluster {name} is now Swarm {swarm}. skep creates its services there."
     if view["kind"] != "swarm":
-        told = f"Cluster {name} is no longer a Swarm. Delete its stacks and workloads, and apply them again."
-    emit(view, form, lambda: [plain(told)])
+        result = f"Cluster {name} is no longer a Swarm. Delete its stacks and workloads, and apply them again."
+    emit(view, form, lambda: [plain(result)])
 
 
 def cluster_export(client: Client, name: str) -> None:
@@ -94,7 +94,10 @@ def _node_lines(cluster: View) -> list[str]:
 
 
 RECOVER_S = 120.0
-"""Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks."""
+"""The timeout of a recovery.
+
+Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks.
+"""
 
 
 def recover(

@@ -42,7 +42,8 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
         _collect_errors(lambda: apprise_process.check(settings.notify, str(settings.config)), faults)
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
-        raise CommandError("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
+        heading = [f"{len(faults)} errors:"] if len(faults) > 1 else []
+        raise CommandError("\n".join(heading + faults))
     rows = _origins(settings, flags)
     schedules = _next_runs_s(settings)
     found = {
@@ -79,7 +80,8 @@ def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, fault
     except NoServerError:
         return keys, False
     except ServerRefusalError as error:
-        faults += str(error).splitlines()[1 if error.faults > 1 else 0 :]
+        lines = str(error).splitlines()
+        faults += lines[1:] if error.faults > 1 else lines  # several faults come with a heading
     except CommandError as error:
         faults.append(str(error))
     return [], True
@@ -87,7 +89,7 @@ def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, fault
 
 def _parsed(files: list[dict[str, str]]) -> list[str]:
     sources = [SourceFile(file["name"], file["text"]) for file in files]
-    return [str(one.spec.key) for one in parse(sources, asked=True)]
+    return [str(parsed.spec.key) for parsed in parse(sources, asked=True)]
 
 
 def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
@@ -102,10 +104,11 @@ def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, s
         found = [place for is_given, place in places if is_given] or [DEFAULT]
         # Repeatable settings merge all sources. For other settings, the first source wins.
         rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
-    tables = [(f"notify.{one.name}", str(one)) for one in settings.notify]
-    tables += [(f"repositories.{name}", str(one)) for name, one in settings.repositories.items()]
+    tables = [(f"notify.{receiver.name}", str(receiver)) for receiver in settings.notify]
+    tables += [(f"repositories.{name}", str(repository)) for name, repository in settings.repositories.items()]
     tables += [(f"clusters.{name}.doctor", schedule) for name, schedule in settings.doctor.items()]
-    tables += [("source", settings.source.options.url)] if settings.source else []
+    if settings.source:
+        tables.append(("source", settings.source.options.url))
     return rows + [(name, value, str(settings.config)) for name, value in tables]
 
 
@@ -117,6 +120,7 @@ def _next_runs_s(settings: Settings) -> dict[str, tuple[float, ...]]:
 
 
 def _in_file(config: str) -> frozenset[str]:
+    """The top-level keys of the settings file. Empty if it does not exist."""
     file = Path(config)
     return frozenset(loads(decode(file.read_bytes()))) if file.exists() else frozenset()
 
@@ -130,7 +134,8 @@ def _lines(
 ) -> list[str]:
     lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are valid: all are defaults.")
     runs = [f"{name}: next run {', then '.join(map(moment, times_s))}" for name, times_s in schedules.items()]
-    lines = [*lines, "", *runs] if runs else lines
+    if runs:
+        lines += ["", *runs]
     if not keys:
         return lines
     by = "" if asked else " (no server is running, so plugins did not check them)"

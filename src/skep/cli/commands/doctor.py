@@ -10,10 +10,10 @@ from skep.cli.output import Table, emit, show_whole
 from skep.cli.tables import View
 
 CHECKUP_S = 900.0
-"""A checkup takes seconds, but waits minutes for a node that does not respond, and for a checkup before it."""
+"""The timeout of a checkup. It takes seconds, but waits minutes for a silent node, and for a checkup before it."""
 
 CHECKS_NAMED = 2
-"""A row that stands for more checks only counts them."""
+"""The most checks that a row names. A row that stands for more only counts them."""
 
 
 def doctor(client: Client, name: str, form: str) -> None:
@@ -34,10 +34,10 @@ def doctor(client: Client, name: str, form: str) -> None:
     view = client.post(f"/v1/clusters/{quoted(name)}/doctor", timeout_s=CHECKUP_S)
     emit(view, form, lambda: [*show_whole(table(view["findings"])), *_gap_lines(view.get("gaps", []))])
     if not view["passed"]:
-        counts = Counter(one["result"] for one in view["findings"])
+        counts = Counter(finding["result"] for finding in view["findings"])
         parts = ((counts["failed"], "failed"), (counts["unknown"], "could not be made"))
-        told = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
-        raise CommandError(f"cluster {view['cluster']}: {', and '.join(told)}")
+        phrases = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
+        raise CommandError(f"cluster {view['cluster']}: {', and '.join(phrases)}")
 
 
 def _gap_lines(gaps: list[View]) -> list[str]:
@@ -49,19 +49,25 @@ def _gap_lines(gaps: list[View]) -> list[str]:
 
 
 def table(findings: list[View]) -> Table:
-    """Findings that differ only in their node share a row, and so do checks that were not made for one reason."""
+    """The findings as a table.
+
+    Findings that differ only in their node share a row, and so do checks that were not made for one reason.
+    """
     nodes: defaultdict[tuple[str, str, str], list[str]] = defaultdict(list)
-    for one in findings:
-        is_unmade = one["result"] in ("unknown", "not-checked")
-        detail = f"{one['network']}: {one['detail']}" if one["network"] and not is_unmade else one["detail"]
-        nodes[one["check"], one["result"], "; ".join(filter(None, (detail, one["advice"])))].append(one["node"])
-    everyone = {one["node"] for one in findings} - {""}
+    for finding in findings:
+        is_unmade = finding["result"] in ("unknown", "not-checked")
+        detail = (
+            f"{finding['network']}: {finding['detail']}" if finding["network"] and not is_unmade else finding["detail"]
+        )
+        nodes[finding["check"], finding["result"], "; ".join(filter(None, (detail, finding["advice"])))].append(
+            finding["node"]
+        )
+    everyone = {finding["node"] for finding in findings} - {""}
     checks: defaultdict[tuple[str, str, str, str], list[str]] = defaultdict(list)
     for (check, result, detail), names in nodes.items():
-        apart = "" if result in ("unknown", "not-checked") else check
-        checks[_nodes(names, result == "ok" or {*names} == everyone), result.replace("-", " "), detail, apart].append(
-            check
-        )
+        own_row = "" if result in ("unknown", "not-checked") else check  # keeps the checks that were made apart
+        node_cell = _nodes(names, may_count=result == "ok" or {*names} == everyone)
+        checks[node_cell, result.replace("-", " "), detail, own_row].append(check)
     rows = tuple((_checks(names), *row[:3]) for row, names in checks.items())
     return Table(("CHECK", "NODE", "RESULT", "DETAIL"), rows)
 

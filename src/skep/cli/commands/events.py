@@ -45,6 +45,7 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     named = event_key(client, key) if key else ""
     found = [] if follow else _read(client, named, since)
     is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
+    # Users who know `docker logs` expect the output of containers here.
     needs_hint = named.startswith(("workload/", "stack/")) if named else sys.stdout.isatty() and sys.stderr.isatty()
     if form == "table" and needs_hint and not is_misspelt:
         command = "skep " + plain(named or "workload/NAME").replace("/", " logs ", 1)
@@ -58,7 +59,9 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
 def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, Any]]:
     number, ago_s = since
     earliest_s = time.time() - ago_s if ago_s else 0.0
-    return [one for one in _select(client, key, client.get(_query(key, number))) if one["atSeconds"] >= earliest_s]
+    return [
+        event for event in _select(client, key, client.get(_query(key, number))) if event["atSeconds"] >= earliest_s
+    ]
 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
@@ -89,8 +92,8 @@ def _select(client: Client, key: str, found: list[dict[str, Any]]) -> list[dict[
     if kind != "stack":
         return found
     others = {view["key"] for view in client.get("/v1/workloads") if view["stack"] != name}
-    services = {one["key"] for one in found if one["key"].startswith(f"workload/{name}_")} - others
-    return [one for one in found if one["key"] == key or one["key"] in services]
+    services = {event["key"] for event in found if event["key"].startswith(f"workload/{name}_")} - others
+    return [event for event in found if event["key"] == key or event["key"] in services]
 
 
 class _EventColumns:
@@ -101,8 +104,8 @@ class _EventColumns:
 
     def lines(self, found: list[dict[str, Any]]) -> list[str]:
         for column, width in self._widths.items():
-            self._widths[column] = max([width, *(len(one[column]) for one in found)])
-        return [self._line(one) for one in found]
+            self._widths[column] = max([width, *(len(event[column]) for event in found)])
+        return [self._line(event) for event in found]
 
     def _line(self, event: dict[str, Any]) -> str:
         padded = (event[column].ljust(width) for column, width in self._widths.items())

@@ -1,4 +1,4 @@
-"""`skep exec`: connects this terminal, or this process's pipes, to a command in a replica."""
+"""The command `exec`, which connects this terminal, or this process's pipes, to a command in a replica."""
 
 import errno
 import json
@@ -26,7 +26,7 @@ STDERR = 2
 CHUNK = 64 * 1024
 
 SILENCE_S = 90.0
-"""The server pings every 20 s. A longer silence means that it hangs."""
+"""The longest silence of a session. The server pings every 20 s, so a longer one means that it hangs."""
 
 SERVER_STOPS = 1012
 """The WebSocket close code of a server that shuts down, and of a change of leader."""
@@ -83,7 +83,10 @@ def exec_command(
 
 
 def _variables(words: Sequence[str]) -> list[str]:
-    """As in docker, a name without a value takes this process's value, and is skipped if there is none."""
+    """The --env options as NAME=VALUE.
+
+    As in docker, a name without a value takes this process's value, and is skipped if there is none.
+    """
     if any(word.startswith("=") for word in words):
         raise CommandError("--env needs a variable name, as in NAME=VALUE")
     return [
@@ -92,7 +95,11 @@ def _variables(words: Sequence[str]) -> list[str]:
 
 
 class _Session:
-    """One WebSocket. A single loop serves both directions, so that blocked input never stops the output."""
+    """One WebSocket session with the server.
+
+    Binary frames carry the streams, and the first byte of an incoming one names stdout or stderr. Text frames carry
+    JSON messages. A single loop serves both directions, so that blocked input never stops the output.
+    """
 
     def __init__(self, client: Client, connection: socket.SocketType, name: str, start: dict[str, Any]) -> None:
         self.replica = name
@@ -114,7 +121,9 @@ class _Session:
         with self._terminal:
             while self._last is None:
                 self._unsent += b"".join(self._protocol.data_to_send())
-                sources = [server, signals, *([STDIN] if self._reads_stdin and not self._unsent else [])]
+                sources = [server, signals]
+                if self._reads_stdin and not self._unsent:  # read no more input until the last is sent
+                    sources.append(STDIN)
                 readable, writable, _ = select.select(sources, [server] if self._unsent else [], [], SILENCE_S)
                 if not readable and not writable and not select.select([server], [], [], 0)[0]:  # after Ctrl-Z
                     raise self._client.failure(TimeoutError(), SILENCE_S)
@@ -176,7 +185,7 @@ class _Session:
         close = self._protocol.close_rcvd
         if self._last is None and (close or not data or self._protocol.parser_exc):
             is_planned = close and close.code == SERVER_STOPS
-            reason = "it is shutting down, or the leader has changed" if is_planned else close or "it stopped"
+            reason = "it is shutting down, or the leader has changed" if is_planned else (close or "it stopped")
             note = "; the command may still be running" if self._requested else ""
             raise ConnectionLostError(f"lost the connection to the server at {self._client.path}: {reason}{note}")
 
@@ -191,7 +200,8 @@ class _Session:
 
     def _on_message(self, message: dict[str, Any]) -> None:
         if message["type"] == "started":
-            self.replica, self._reads_stdin = message["replica"], self._start["stdin"]
+            self.replica = message["replica"]
+            self._reads_stdin = self._start["stdin"]
             if self._start["tty"] and os.isatty(STDIN):
                 self._terminal.enter_context(_raw_mode())
             if self._start["tty"] and os.isatty(STDOUT):
@@ -268,8 +278,10 @@ def _handled_signals() -> Iterator[int]:
     with ExitStack() as stack:
         reader, writer = map(stack.enter_context, socket.socketpair())
         writer.setblocking(False)
-        stack.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False))
+        previous_fd = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
+        stack.callback(signal.set_wakeup_fd, previous_fd)
         for number in (signal.SIGWINCH, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
             if signal.getsignal(number) != signal.SIG_IGN:
-                stack.callback(signal.signal, number, signal.signal(number, handle))
+                previous_handler = signal.signal(number, handle)
+                stack.callback(signal.signal, number, previous_handler)
         yield reader.fileno()

@@ -4,7 +4,7 @@ from skep.cli.client import Client
 from skep.cli.output import Table, emit, show
 
 IMAGE_S = 900.0
-"""A node image is built in seconds from the host's own engine; a pull over a slow line takes minutes."""
+"""The timeout of a build. A node image takes seconds from the host's own engine, and minutes with a slow pull."""
 
 
 def image(client: Client, which: str, form: str) -> None:

@@ -1,4 +1,4 @@
-"""`skep init`: logs in to each host once, and writes an installation's folder."""
+"""The command `init`, which logs in to each host once, and writes an installation's folder."""
 
 import os
 import shlex
@@ -24,12 +24,12 @@ from skep.specs.endpoints import SshTarget, is_address, without_password
 from skep.specs.ssh_hosts import address_fault, login_fault, login_target
 
 USUAL_MANAGERS = 3
-"""With fewer hosts there is one manager: two would stop the Swarm if either failed."""
+"""The default number of managers. With fewer hosts there is one: two would stop the Swarm if either failed."""
 
 LOGINS_AT_ONCE = 8
-"""A jump host's sshd begins to drop logins at ten."""
+"""The limit of parallel logins. A jump host's sshd begins to drop logins at ten."""
 
-_LOOK = b"""
+_EXAMINE_SCRIPT = b"""
 PATH=$PATH:/usr/sbin:/sbin
 set -- $SSH_CONNECTION
 echo
@@ -37,6 +37,7 @@ echo "skep-reached $3"
 echo skep-addresses $(if command -v ip >/dev/null; then ip -o address show | awk '{print $4}'; else hostname -I; fi)
 if [ "$(id -u)" = 0 ] || sudo -n true </dev/null; then echo skep-root; fi
 """
+"""Prints the address that the login has reached, all addresses of the host, and whether the user can be root."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +73,12 @@ def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | N
         faults.append(Fault(f"must be between 1 and the number of hosts, {len(logins)}", "--managers"))
     faults += [Fault(why, without_password(f"//{text}")[2:]) for text in logins if (why := _syntax_fault(text))]
     hosts = [_host(text) for text in logins if not _syntax_fault(text)]
-    if faults := [*faults, *_repeated(hosts)]:
+    faults += _repeated(hosts)
+    if faults:
         raise InvalidError(faults)
     hosts = _visited(hosts)
-    say(*_summary(scaffold.write(hosts[:managers], hosts[managers:]), has_proxy=bool(email)))
+    folder = scaffold.write(hosts[:managers], hosts[managers:])
+    say(*_summary(folder, has_proxy=bool(email)))
 
 
 def _syntax_fault(text: str) -> str:
@@ -86,7 +89,7 @@ def _syntax_fault(text: str) -> str:
 
 
 def _bracketed(login: str) -> str:
-    """ssh takes `admin@2001:db8::1`, and a URL does not."""
+    """Put an IPv6 host in brackets: ssh takes `admin@2001:db8::1`, and a URL does not."""
     user, at, host = login.rpartition("@")
     return f"{user}{at}[{host}]" if ":" in host and is_address(host) else login
 
@@ -121,12 +124,14 @@ def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
         if visit.warning:
             CommandError(f"warning: {login}: {visit.warning}").show()
         found.append(replace(host, address=address))
-    if faults := faults or list(_repeated(found)):
+    faults = faults or list(_repeated(found))
+    if faults:
         raise InvalidError(faults)
     return found
 
 
 def _address_doubt(address: str, visit: _Visit, *, is_given: bool) -> str:
+    """The reason why the Swarm may not be able to use this address, or ""."""
     if not address:
         return "its IP address is unknown"
     if ":" in address and not is_given:  # The laptop's network must not decide that the Swarm runs on IPv6.
@@ -137,6 +142,7 @@ def _address_doubt(address: str, visit: _Visit, *, is_given: bool) -> str:
 
 
 def _visit_with_prompts(target: SshTarget) -> _Visit:
+    """Log in and let ssh ask its questions. Then check that a login without questions works too."""
     visit = _visit(target, is_quiet=False)
     if not visit.warning and needs_answer(_visit(target).warning):
         return replace(visit, warning="`skep install` needs a login without questions: use ssh-copy-id or ssh-add")
@@ -144,12 +150,13 @@ def _visit_with_prompts(target: SshTarget) -> _Visit:
 
 
 def _visit(target: SshTarget, *, is_quiet: bool = True) -> _Visit:
+    """Log in once, and examine the host. A quiet login asks no questions. A failure becomes the `warning`."""
     # A file, because a proxy command or a master that outlives ssh would keep a pipe open.
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         try:
             subprocess.run(
                 login_command(target, "sh", is_quiet=is_quiet),
-                input=_LOOK,
+                input=_EXAMINE_SCRIPT,
                 stdout=output,
                 stderr=output,
                 timeout=LOGIN_S,
@@ -163,11 +170,11 @@ def _visit(target: SshTarget, *, is_quiet: bool = True) -> _Visit:
             return _Visit(f"the login took longer than {error.timeout:g} s")
         output.seek(0)
         text = output.read().strip()
-    told = dict(line.partition(" ")[::2] for line in text.splitlines())
-    if "skep-reached" not in told:
+    facts = dict(line.partition(" ")[::2] for line in text.splitlines())
+    if "skep-reached" not in facts:
         return _Visit(f"the login failed: {text or 'no output'}")
-    warning = "" if "skep-root" in told else "`skep install` needs root, or sudo without a password"
-    return _Visit(warning, told["skep-reached"], own_addresses(told.get("skep-addresses", "").split()))
+    warning = "" if "skep-root" in facts else "`skep install` needs root, or sudo without a password"
+    return _Visit(warning, facts["skep-reached"], own_addresses(facts.get("skep-addresses", "").split()))
 
 
 def _summary(folder: Folder, *, has_proxy: bool) -> list[str]:

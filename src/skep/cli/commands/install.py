@@ -1,4 +1,4 @@
-"""`skep install`: reads an installation's folder, and runs the installer on its hosts."""
+"""The command `install`, which reads an installation's folder, and runs the installer on its hosts."""
 
 import asyncio
 import os
@@ -67,10 +67,9 @@ def install(
     settings, stacks = _read(folder, secrets)
     handover = _handover(secrets, settings, allowed)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
-    before = folder.marker
     wheels = wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
-    machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
+    machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     leader = ApiLeader(
         machines,
         settings,
@@ -83,15 +82,26 @@ def install(
     )
     with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
-        try:
-            has_changes = asyncio.run(Installer(folder, settings, outside, allowed, is_dry=dry_run).run())
-        finally:
-            if folder.marker != before:
-                commit = "Unless this is a rehearsal, commit" if rebuilder else "Commit"
-                say(f"{commit} {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
-    say(_result(before.name, handover, has_changes=has_changes, is_dry=dry_run))
+        has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
+    say(_result(folder.marker.name, handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(RESUME)
+
+
+def _run_installer(
+    folder: Folder, settings: FolderSettings, outside: Surroundings, allowed: Consent, *, is_dry: bool
+) -> bool:
+    """Run the install, and return whether it had work to do.
+
+    If the marker has changed, the user is asked to commit it, also after a failure.
+    """
+    before = folder.marker
+    try:
+        return asyncio.run(Installer(folder, settings, outside, allowed, is_dry=is_dry).run())
+    finally:
+        if folder.marker != before:
+            commit = "Unless this is a rehearsal, commit" if allowed.restore else "Commit"
+            say(f"{commit} {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, allowed: Consent) -> Handover:
@@ -109,7 +119,7 @@ def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -
 
 
 def _read(folder: Folder, secrets: Secrets) -> tuple[FolderSettings, Sequence[FolderStack]]:
-    """Raises InvalidError with the faults of all files."""
+    """Read the settings and the stacks, and check the hosts. Raises InvalidError with the faults of all files."""
     faults: list[Fault] = []
     settings = None
     with _collecting(faults):

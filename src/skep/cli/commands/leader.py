@@ -1,4 +1,4 @@
-"""`skep leader`: shows which server leads, or makes a server the leader."""
+"""The command `leader`, which shows the leading server, or makes a server the leader."""
 
 import time
 from collections.abc import Sequence
@@ -55,6 +55,7 @@ def _choice(view: View) -> str:
 
 
 def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
+    """One server's view of the leadership. With `takes`, it first becomes the leader."""
     client.on_stale = lambda _: None  # the table says more
     try:
         view = client.post("/v1/leader/take") if takes else client.get("/v1/leader", **options)
@@ -66,6 +67,8 @@ def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
 
 
 def _ask_all(servers: Sequence[Client]) -> list[View]:
+    """The view of each server, or its error. Raises CommandError if none responds."""
+
     def ask(server: Client) -> View:
         try:
             return _ask(server, timeout_s=ASK_S)
@@ -74,11 +77,12 @@ def _ask_all(servers: Sequence[Client]) -> list[View]:
             return {"url": str(server.path), "role": "unreachable", "error": reason}
 
     with ThreadPoolExecutor(len(servers)) as threads:
-        views = list((map if any(one.may_prompt for one in servers) else threads.map)(ask, servers))
+        # Logins that may ask the user run one after the other.
+        may_prompt = any(server.may_prompt for server in servers)
+        views = list(map(ask, servers) if may_prompt else threads.map(ask, servers))
     if all(view["error"] for view in views):
-        raise CommandError(
-            "\n".join(["cannot reach any server:", *(f"  {one['url']}: {one['error']}" for one in views)])
-        )
+        errors = [f"  {view['url']}: {view['error']}" for view in views]
+        raise CommandError("\n".join(["cannot reach any server:", *errors]))
     return views
 
 
@@ -96,12 +100,14 @@ def _row(view: View) -> tuple[str, ...]:
 
 
 def _notes(views: Sequence[View]) -> list[str]:
-    notes = [f"{one['url']}: {one['error']}" for one in views if one["error"]]
-    notes += [f"{one['server']} cannot use the store: {one['storeError']}" for one in views if one.get("storeError")]
-    cut_off = [one for one in views if one.get("leaderError")]
+    notes = [f"{view['url']}: {view['error']}" for view in views if view["error"]]
     notes += [
-        f"{one['server']} cannot reach the leader {one['leader']} at {one['address']}: {one['leaderError']}"
-        for one in cut_off
+        f"{view['server']} cannot use the store: {view['storeError']}" for view in views if view.get("storeError")
+    ]
+    cut_off = [view for view in views if view.get("leaderError")]
+    notes += [
+        f"{view['server']} cannot reach the leader {view['leader']} at {view['address']}: {view['leaderError']}"
+        for view in cut_off
     ]
     if cut_off:
         notes.append("If this lasts, check the leader's --advertise and --peer-listen, and the firewall.")
@@ -109,6 +115,7 @@ def _notes(views: Sequence[View]) -> list[str]:
 
 
 def _vacancy(views: Sequence[View]) -> str:
+    """The message if no server sees a leader, or ""."""
     if any(view.get("leader") for view in views):
         return ""
     return "No server leads. Containers keep running, but nothing is repaired or changed."
@@ -121,7 +128,8 @@ def _conflict(views: Sequence[View]) -> str:
     stores = sorted({view["store"] for view in known})
     if len(stores) > 1 and not (len(named) == 1 and known[0]["address"]):
         return f"These servers report different stores: {' and '.join(stores)}. Start them all with the same --store."
-    if len(leaders := sorted(name for name, _ in named if name)) > 1:
+    leaders = sorted(name for name, _ in named if name)
+    if len(leaders) > 1:
         return (
             f"These servers report different leaders: {' and '.join(leaders)}. "
             "Start them all with the same shared --store, --controller and clusters."

@@ -14,7 +14,7 @@ DETACHED_TAG = "skep.detached"
 KIND_TAG = "skep.kind"
 
 LIST_S = 330.0
-"""The cloud plugin gives up a listing after 300 s."""
+"""The timeout of a listing. The cloud plugin gives one up after 300 s."""
 
 ADVICE = (
     "Check that no other controller manages these groups, and that you did not free them on purpose. To remove one:",
@@ -45,8 +45,8 @@ def leftovers(client: Client, group: str, form: str) -> None:
     """
     folder = plugins_folder()
     plugins = asked(folder)
-    sources = [one for one in plugins if _implements(one, "Instance")]
-    faults = [f"could not ask {one.name}: {one.detail}" for one in plugins if one.state != ANSWERING]
+    sources = [plugin for plugin in plugins if _implements(plugin, "Instance")]
+    faults = [f"could not ask {plugin.name}: {plugin.detail}" for plugin in plugins if plugin.state != ANSWERING]
     if not sources:
         hint = "start one with `skep plugin start`, such as instance-cloud"
         raise CommandError(
@@ -59,9 +59,10 @@ def leftovers(client: Client, group: str, form: str) -> None:
         except CommandError as error:
             faults.append(str(error))
     managed = _managed(client, plugins, needs_server=not group)  # read last, so that it has each new group
-    found = [r for r in listed if group in ("", r["group"]) and (r["kind"] != "machine" or r["group"] not in managed)]
-    table = Table(("PLUGIN", "GROUP", "KIND", "ID"), tuple(tuple(one.values()) for one in found))
-    scope = [f"Asked these plugin programs: {', '.join(one.name for one in sources)}.", *NOT_ASKED]
+    selected = [item for item in listed if group in ("", item["group"])]
+    found = [item for item in selected if item["kind"] != "machine" or item["group"] not in managed]
+    table = Table(("PLUGIN", "GROUP", "KIND", "ID"), tuple(tuple(item.values()) for item in found))
+    scope = [f"Asked these plugin programs: {', '.join(plugin.name for plugin in sources)}.", *NOT_ASKED]
     if found or not faults:
         emit(found, form, lambda: [*show(table), "", *scope, "", *ADVICE] if found else ["Found no leftovers.", *scope])
     if faults:

@@ -97,21 +97,23 @@ def _send(
     form: str,
     selected: tuple[str, ...] = (),
 ) -> None:
+    """Plan or request a restart, stop or start. The wait for a stop also waits for the workloads' active runs."""
     body = with_reason({"services": list(selected)} if selected else {}, why, if_generation)
     if dry_run:
         report_plans(client.post(f"{path}/{verb}/plan", body), form)
         return
     changes = client.post(f"{path}/{verb}", body)
     report_changes(client, changes, False, timeout_s, form)
-    workloads = [one for one in changes if one["key"].startswith("workload/")]
+    workloads = [change for change in changes if change["key"].startswith("workload/")]
     wanted = [
-        Goal(one["key"], one["generation"], count=verb == "start", stopped=verb == "stop")
-        for one in workloads
-        if verb != "restart" or one["change"] != "unchanged"
+        Goal(change["key"], change["generation"], count=verb == "start", stopped=verb == "stop")
+        for change in workloads
+        if verb != "restart" or change["change"] != "unchanged"
     ]
     if wait and wanted:
         flush()
         deadline_s = time.monotonic() + timeout_s
         wait_for(client, wanted, timeout_s)
-        for goal in wanted if verb == "stop" else ():
-            wait_for_runs(client, goal.key.removeprefix("workload/"), deadline_s)
+        if verb == "stop":
+            for goal in wanted:
+                wait_for_runs(client, goal.key.removeprefix("workload/"), deadline_s)

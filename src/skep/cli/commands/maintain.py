@@ -1,4 +1,7 @@
-"""The command `maintain`. Its progress goes to stderr."""
+"""The command `maintain`, which starts and follows a *round*: one pass of patches and reboots over a Swarm's hosts.
+
+Its progress goes to stderr.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -12,7 +15,7 @@ from skep.cli.tables import View
 from skep.cli.wait import PlainProgress, check_detach
 
 PLAN_S = 600.0
-"""For a plan or a start, the server logs in to each host."""
+"""The timeout of a plan or a start, for which the server logs in to each host."""
 
 UNCHANGED = "Nothing was changed."
 
@@ -30,6 +33,7 @@ _FLAGS = {
     "cancel": "--cancel",
 }
 _TAKES = {"resume": {"resume", "ignore", "force", "why"}, "cancel": {"cancel", "force", "why"}}
+"""The options that --resume and --cancel accept."""
 
 
 def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **options: Any) -> None:
@@ -73,7 +77,10 @@ def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **o
 
 
 def _action(options: Mapping[str, Any]) -> str:
-    """One of start, resume and cancel, or "" to show the round. Raises CommandError for flags that do not fit together."""
+    """The action that the options ask for: start, resume, cancel, or "" to show the round.
+
+    Raises CommandError for flags that do not fit together.
+    """
     given = [key for key in _FLAGS if options[key] is not None and options[key] is not False and options[key] != ()]
     given = [key for key in given if key != "why" or options[key]]
     if action := next((key for key in _TAKES if key in given), ""):
@@ -110,22 +117,23 @@ def _start(client: Client, path: str, options: Mapping[str, Any], form: str) -> 
 
 def _plan_lines(plan: View) -> Iterator[str]:
     rows = tuple(
-        (one["name"], one["role"], "skip" if one["state"] == "skipped" else "maintain", one["note"] or "-")
-        for one in plan["nodes"]
+        (node["name"], node["role"], "skip" if node["state"] == "skipped" else "maintain", node["note"] or "-")
+        for node in plan["nodes"]
     )
     yield from (*show_whole(Table(("NODE", "ROLE", "ACTION", "DETAIL"), rows)), "")
     outages = tuple(
-        (node["name"], one["service"] or "the managers", one["detail"])
+        (node["name"], outage["service"] or "the managers", outage["detail"])
         for node in plan["nodes"]
-        for one in node["outages"]
+        for outage in node["outages"]
     )
     if outages:
         yield from (*show_whole(Table(("NODE", "OUTAGE", "DETAIL"), outages)), "")
-    yield from (*_warnings(plan), "") if plan["warnings"] else ()
+    if plan["warnings"]:
+        yield from (*_warnings(plan), "")
 
 
 def _warnings(view: View) -> list[str]:
-    return [plain(f"Warning: {one}") for one in view["warnings"]]
+    return [plain(f"Warning: {warning}") for warning in view["warnings"]]
 
 
 def _follow(client: Client, path: str, round: View) -> View:
@@ -137,12 +145,12 @@ def _follow(client: Client, path: str, round: View) -> View:
         for current in poll(client, lambda: client.get(path), progress.say, advice, outage_s=outage_s):
             if current["id"] != round["id"]:
                 raise CommandError("the round has ended, and another one has begun. For its result, see `skep events`")
-            told = _news(round)
+            shown = _news(round)
             round = current
             if round["state"] != "running":
                 break
             for text in (*_news(round), _activity(round)):
-                if text and text not in told:
+                if text and text not in shown:
                     progress.say(text)
     except KeyboardInterrupt:
         progress.say(advice)
@@ -151,16 +159,18 @@ def _follow(client: Client, path: str, round: View) -> View:
 
 
 def _news(round: View) -> list[str]:
-    over = (one for one in round["nodes"] if one["state"] in ("done", "skipped"))
-    return [*(plain(f"node {one['name']} is {one['state']}: {one['note']}") for one in over), *_warnings(round)]
+    """A line for each node that is done or skipped, and the warnings."""
+    over = (node for node in round["nodes"] if node["state"] in ("done", "skipped"))
+    return [*(plain(f"node {node['name']} is {node['state']}: {node['note']}") for node in over), *_warnings(round)]
 
 
 def _node_name(round: View) -> str:
-    return next((str(one["name"]) for one in round["nodes"] if one["id"] == round["nodeId"]), "")
+    """The name of the node that the round is working on, or ""."""
+    return next((str(node["name"]) for node in round["nodes"] if node["id"] == round["nodeId"]), "")
 
 
 def _activity(round: View) -> str:
-    """The test of an overlay is one long call, so it has no message."""
+    """What the round is doing now. The test of an overlay is one long call, so the server sends no message for it."""
     return plain(f"testing the overlay of node {_node_name(round)}" if round["step"] == "test" else round["message"])
 
 
@@ -178,9 +188,10 @@ def _round_lines(round: View) -> Iterator[str]:
         yield from (INDENT + without_controls(line).expandtabs() for line in round["output"].splitlines())
         yield ""
     by = f"{round['who']} ({round['why']})" if round["why"] else round["who"]
-    done = f"{sum(one['state'] == 'done' for one in round['nodes'])} of {len(round['nodes'])} nodes are done"
+    done_count = sum(node["state"] == "done" for node in round["nodes"])
+    done = f"{done_count} of {len(round['nodes'])} nodes are done"
     moved = f", and {round['moved']} of the replicas moved to spread them again" if round["moved"] else ""
-    is_idle = round["state"] == "succeeded" and not any(one["state"] == "done" for one in round["nodes"])
+    is_idle = round["state"] == "succeeded" and not done_count
     state = "has ended" if is_idle else _STATES[round["state"]]
     yield plain(f"The round of {moment(round['createdSeconds'])} by {by} {state}: {done}{moved}.")
     if round["state"] == "running":
@@ -200,15 +211,20 @@ _FORCIBLE = ("drain", "test", "settle", "spread")
 
 
 def _stop_text(round: View) -> str:
+    """The error for a stopped round, with the commands that continue or end it."""
     command = f"skep maintain {round['cluster']}"
     node = _node_name(round)
-    outages = (one for each in round["nodes"] if each["id"] == round["nodeId"] for one in each["outages"])
-    down = [one["service"] for one in outages if one["service"] and round["step"] in ("run", "reboot", "return")]
-    lines = [
-        round["error"],
-        *[f"The outage of {', '.join(down)} lasts until node {node} is active again."] * bool(down),
-        f"After you have fixed the cause, run: {command} --resume",
-        *[f"To go past this obstacle, run: {command} --resume --force"] * (round["step"] in _FORCIBLE),
+    outages = (outage for entry in round["nodes"] if entry["id"] == round["nodeId"] for outage in entry["outages"])
+    down = [
+        outage["service"] for outage in outages if outage["service"] and round["step"] in ("run", "reboot", "return")
+    ]
+    lines = [round["error"]]
+    if down:
+        lines.append(f"The outage of {', '.join(down)} lasts until node {node} is active again.")
+    lines.append(f"After you have fixed the cause, run: {command} --resume")
+    if round["step"] in _FORCIBLE:
+        lines.append(f"To go past this obstacle, run: {command} --resume --force")
+    lines += [
         f"To go on without {'this' if node else 'a'} node, run: {command} --resume --ignore {node or 'NODE'}",
         f"To end the round, and activate the node that it has drained, run: {command} --cancel",
     ]

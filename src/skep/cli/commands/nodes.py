@@ -127,7 +127,9 @@ def _path(name: str, action: str) -> str:
 
 
 def _request_drain(client: Client, name: str, body: View, repository: str, *, move_data: bool) -> View:
-    """An older server refuses the fields of --move-data, so they are sent only if needed."""
+    """Request the drain or its plan. An older server refuses the fields of --move-data, so they are sent only if
+    needed.
+    """
     if repository and not move_data:
         raise CommandError("--to is used only with --move-data")
     if not move_data:
@@ -137,9 +139,9 @@ def _request_drain(client: Client, name: str, body: View, repository: str, *, mo
 
 
 def _show_plan(change: View) -> None:
-    """An older server reports no moves."""
+    """Print the moves of volumes and the effects on services. An older server reports no moves."""
     if moves := change.get("moves"):
-        notes = (plain(f"{one['volumes'][0]}: {note}") for one in moves for note in one["notes"])
+        notes = (plain(f"{move['volumes'][0]}: {note}") for move in moves for note in move["notes"])
         say(*show_whole(_moves_table(moves)), *notes, "")
     if change["effects"]:
         say(*show_whole(effects_table(change["effects"])), "")
@@ -150,7 +152,7 @@ def _moves_table(moves: list[View]) -> Table:
     def outage(move: View) -> str:
         return f"{', '.join(move['stops'])}, for at most {duration_text(move['stopSeconds'])}" if move["stops"] else "-"
 
-    rows = tuple((", ".join(one["volumes"]), one["target"], one["repository"], outage(one)) for one in moves)
+    rows = tuple((", ".join(move["volumes"]), move["target"], move["repository"], outage(move)) for move in moves)
     return Table(("VOLUME", "MOVES TO", "REPOSITORY", "STOPS"), rows)
 
 
@@ -158,12 +160,12 @@ def effects_table(effects: list[View]) -> Table:
     """A line for each service that a drain affects."""
     rows = tuple(
         (
-            one["service"],
-            f"{one['replicas']} of {one['running']}",
-            one["effect"] + (" (unsafe)" if one["needsForce"] else ""),
-            one["detail"],
+            effect["service"],
+            f"{effect['replicas']} of {effect['running']}",
+            effect["effect"] + (" (unsafe)" if effect["needsForce"] else ""),
+            effect["detail"],
         )
-        for one in effects
+        for effect in effects
     )
     return Table(("SERVICE", "REPLICAS", "EFFECT", "DETAIL"), rows)
 

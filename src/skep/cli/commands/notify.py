@@ -6,7 +6,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, plain
 
 SEND_S = 60.0
-"""The server waits up to 45 s for a receiver."""
+"""The timeout of the test. The server waits up to 45 s for a receiver."""
 
 
 def test(client: Client, name: str, form: str) -> None:

@@ -82,7 +82,10 @@ def scale(
 def _plan_or_change(
     client: Client, path: str, dry_run: bool, why: str, wait: bool, timeout_s: float, form: str
 ) -> None:
-    """A plan has a route of its own, so a server that lacks it cannot take it for the change."""
+    """Post a change that has no body, or with `dry_run` ask for its plan.
+
+    A plan has a route of its own, so a server that lacks it cannot take it for the change.
+    """
     if dry_run:
         report_plans([client.post(f"{path}/plan")], form)
     else:
@@ -202,7 +205,7 @@ def delete(
       skep {kind} {command} {name} --wait
     """
     condition = "" if if_generation is None else f"if_generation={if_generation}"
-    switches = ("cascade=true" * cascade, "dissolve=true" * dissolve)
+    switches = ("cascade=true" if cascade else "", "dissolve=true" if dissolve else "")
     if dry_run:
         report_plans(client.post(with_query(f"{path_of(kind, name)}/delete/plan", "", *switches, condition), {}), form)
     else:

@@ -25,9 +25,11 @@ ASK_S = 2.0
 
 
 ANSWERING = "answering"
+"""The state of a plugin whose handshake has succeeded."""
 SILENT = "silent"
+"""The state of a plugin whose handshake has failed or timed out."""
 STALE = "stale"
-"""The handshake succeeded; it failed or timed out; no process is listening."""
+"""The state of a socket on which no process is listening."""
 
 
 @dataclass(slots=True)
@@ -63,7 +65,7 @@ class Plugin:
 
 
 def plugins_folder() -> Path:
-    """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`."""
+    """The folder of the plugins' sockets: `$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`."""
     return Path(os.path.abspath(folders.plugins_folder(os.environ)))  # noqa: PTH100 - links stay
 
 
@@ -78,7 +80,7 @@ def _endpoints(folder: Path) -> list[discovery.Endpoint]:
 
 def asked(folder: Path) -> list[Plugin]:
     """All plugins in the folder, each after a handshake."""
-    return [Plugin(one.name, one.address).ask() for one in _endpoints(folder)]
+    return [Plugin(endpoint.name, endpoint.address).ask() for endpoint in _endpoints(folder)]
 
 
 def _local_plugin(folder: Path, name: str) -> Plugin | None:
@@ -92,9 +94,9 @@ PROGRAMS = {"group": "infrakit-group-default", "group-stateless": "infrakit-grou
 """Programs whose name does not follow from their socket's name (infrakit-compat.md 1.1)."""
 
 START_S = 20.0
-"""Ten times as long as a program takes to load on a busy host."""
+"""The time for a plugin to respond after its start: ten times as long as a program takes to load on a busy host."""
 STOP_S = 15.0
-"""InfraKit's programs give running calls 10 s to finish."""
+"""The time for a plugin to stop. InfraKit's programs give running calls 10 s to finish."""
 POLL_S = 0.05
 
 LOGS = "logs"
@@ -117,14 +119,14 @@ def ls(form: str) -> None:
     found = asked(folder)
     data = [
         {
-            "name": one.name,
-            "listen": one.address,
-            "state": one.state,
-            "pid": one.pid,
-            "kinds": list(one.kinds),
-            "detail": one.detail,
+            "name": plugin.name,
+            "listen": plugin.address,
+            "state": plugin.state,
+            "pid": plugin.pid,
+            "kinds": list(plugin.kinds),
+            "detail": plugin.detail,
         }
-        for one in found
+        for plugin in found
     ]
     emit(data, form, lambda: show(plugins(found), f"There are no plugins in {folder}."))
 
@@ -132,7 +134,8 @@ def ls(form: str) -> None:
 def plugins(found: Iterable[Plugin]) -> Table:
     """A line for each plugin."""
     rows = tuple(
-        (one.name, one.state, str(one.pid or ""), ", ".join(one.kinds), one.address, one.detail) for one in found
+        (plugin.name, plugin.state, str(plugin.pid or ""), ", ".join(plugin.kinds), plugin.address, plugin.detail)
+        for plugin in found
     )
     return Table(("NAME", "STATE", "PID", "KINDS", "LISTEN", "DETAIL"), rows)
 
@@ -155,7 +158,7 @@ def start(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
         raise CommandError("--name cannot be passed as a flag: use `skep plugin start NAME`")
     folder = plugins_folder()
     begun = [_Start(folder, name, flags) for name in wanted]
-    _all([one.wait for one in begun])
+    _run_all([started.wait for started in begun])
 
 
 def stop(names: tuple[str, ...]) -> None:
@@ -168,11 +171,11 @@ def stop(names: tuple[str, ...]) -> None:
       skep plugin stop flavor-vanilla instance-file
     """
     folder = plugins_folder()
-    _all([lambda name=name: _stop(folder, name) for name in _checked(names)])  # type: ignore[misc]
+    _run_all([lambda name=name: _stop(folder, name) for name in _checked(names)])  # type: ignore[misc]
 
 
-def _all(acts: Iterable[Callable[[], str]]) -> None:
-    """Run every action and print its result. Raise one Failure with all errors at the end."""
+def _run_all(acts: Iterable[Callable[[], str]]) -> None:
+    """Run every action and print its result. Raise one CommandError with all errors at the end."""
     faults = []
     for act in acts:
         try:
@@ -205,7 +208,7 @@ class _Start:
         self._flags = flags
         self._log = folder / LOGS / f"{name}.log"
         self._before = self._answering()
-        self._from = 0
+        self._log_offset = 0
         self._fault = ""
         if self._before is None:
             try:
@@ -224,7 +227,7 @@ class _Start:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         log = os.open(self._log, flags, 0o600)
         try:
-            self._from = os.fstat(log).st_size
+            self._log_offset = os.fstat(log).st_size
             words = [program, "--name", self._name, *self._flags]
             return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         finally:
@@ -258,7 +261,7 @@ class _Start:
     def _log_tail(self) -> str:
         """The end of the program's log."""
         with self._log.open("rb") as file:
-            file.seek(self._from)
+            file.seek(self._log_offset)
             text = file.read().strip()
         return text[-TAIL_BYTES:].decode(errors="replace") or "(no output)"
 
@@ -275,13 +278,13 @@ def _program(name: str) -> str:
 def _stop(folder: Path, name: str) -> str:
     found = _local_plugin(folder, name)
     if found is None:
-        names = [one.name for one in _endpoints(folder) if one.is_local]
+        names = [endpoint.name for endpoint in _endpoints(folder) if endpoint.is_local]
         hint = did_you_mean(name, names) or f"; there are: {', '.join(names) or 'none'}"
         raise CommandError(f"there is no plugin {name} in {folder}{hint}")
-    mark = _mark(found)
+    identity = _socket_identity(found)
     found.ask()
     if found.state == STALE:
-        if _mark(found) == mark:
+        if _socket_identity(found) == identity:
             Path(found.address).unlink()
         return f"removed the stale socket of {name}"
     if found.pid <= 0:
@@ -293,14 +296,14 @@ def _stop(folder: Path, name: str) -> str:
     except PermissionError as error:
         raise CommandError(f"cannot stop {name}: process {found.pid} belongs to another user") from error
     end_s = time.monotonic() + STOP_S
-    while _mark(found) == mark:
+    while _socket_identity(found) == identity:
         if time.monotonic() > end_s:
             raise CommandError(f"{name}, process {found.pid}, is still running {STOP_S:g} s after SIGTERM")
         time.sleep(POLL_S)
     return f"stopped {name}, process {found.pid}"
 
 
-def _mark(plugin: Plugin) -> tuple[int, int]:
+def _socket_identity(plugin: Plugin) -> tuple[int, int]:
     """Identifies the socket file, to detect its replacement. Zeros if it is missing."""
     try:
         status = os.lstat(plugin.address)

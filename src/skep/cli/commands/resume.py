@@ -1,4 +1,4 @@
-"""`skep resume`: ends the pause of a rebuilt site."""
+"""The command `resume`, which ends the pause of a rebuilt site."""
 
 from skep.cli.client import Client
 from skep.cli.install.servers import RESUME_SOURCE

@@ -19,8 +19,9 @@ from skep.model.durations import duration_text
 ACTIVE = ("starting", "running")
 
 POLL_MIN_S = 0.05
+"""The shortest pause between requests while a run starts."""
 POLL_MAX_S = 1.0
-"""Pauses between requests while a run starts."""
+"""The longest such pause."""
 
 LONG_POLL_S = 20
 
@@ -57,7 +58,8 @@ def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: b
         ended = _follow(client, started, form)
     except KeyboardInterrupt:
         _notify(f"stopping run {started['name']}")
-        _until(client, client.post(f"{_path(started)}/cancel", {"why": "interrupted"}), _has_ended)
+        cancelled = client.post(f"{_path(started)}/cancel", {"why": "interrupted"})
+        _until(client, cancelled, _has_ended)
         raise
     if ended["exitCode"] is None:
         raise CommandError(_outcome(ended))
@@ -75,7 +77,8 @@ def job_run(client: Client, name: str, wait: bool, form: str, **options: Any) ->
       skep job run shop_report --wait
       skep job run shop_report --why "the database was down last night"
     """
-    if (started := _start(client, name, (), form, waits=wait, **options)) is None:
+    started = _start(client, name, (), form, waits=wait, **options)
+    if started is None:
         return
     try:
         ended = _follow(client, started, form)
@@ -99,7 +102,7 @@ def _start(
     share_volumes: bool,
     timeout_s: float,
 ) -> View | None:
-    """Return the new run if the caller has to follow it. Otherwise the command is complete."""
+    """Plan or start a run. Returns it if the caller has to follow it, and None if the command is complete."""
     body = {"command": command, "why": why, "shareVolumes": share_volumes, "timeoutSeconds": timeout_s}
     if dry_run:
         plan = client.post(f"{_runs_path(name)}/plan", body)
@@ -117,7 +120,12 @@ def _start(
 
 def _plan_lines(plan: View) -> list[str]:
     count = plan["containers"]
-    containers = f"{count} containers" if count > 1 else "one container" if count else "one container on each node"
+    if count > 1:
+        containers = f"{count} containers"
+    elif count:
+        containers = "one container"
+    else:
+        containers = "one container on each node"
     fields = {
         "Image": plan["image"],
         "Node": plan["node"],
@@ -138,7 +146,7 @@ def _plan_lines(plan: View) -> list[str]:
 
 def _follow(client: Client, run: View, form: str) -> View:
     """Print the run's output, or with -o only its result. Missing output does not hide the result."""
-    run = _until(client, run, lambda one: one["state"] != "starting")
+    run = _until(client, run, lambda current: current["state"] != "starting")
     if form == "table" and run["startedSeconds"]:
         try:
             print_logs(client, f"{_path(run)}/logs", run["name"], True, (0, None), None, False, True, "text")
@@ -152,15 +160,17 @@ def _follow(client: Client, run: View, form: str) -> View:
 
 def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
     """Return once the workload has no active run. Raises CommandError at the deadline, which is monotonic."""
-    told = ""
+    awaited = ""
     path = _runs_path(workload)
     advice = f"See `skep job history {workload}`"
     for runs in poll(client, lambda: client.get(path), _notify, advice, outage_s=OUTAGE_S, deadline_s=deadline_s):
-        if not (active := [run["name"] for run in runs if run["state"] in ACTIVE]):
+        active = [run["name"] for run in runs if run["state"] in ACTIVE]
+        if not active:
             return
-        if active[0] != told:
-            _notify(f"waiting for run {(told := active[0])}")
-    raise CommandError(f"run {told} has not ended. To end it, run `skep job cancel {workload} {told}`")
+        if active[0] != awaited:
+            awaited = active[0]
+            _notify(f"waiting for run {awaited}")
+    raise CommandError(f"run {awaited} has not ended. To end it, run `skep job cancel {workload} {awaited}`")
 
 
 def _has_ended(run: View) -> bool:
@@ -168,9 +178,9 @@ def _has_ended(run: View) -> bool:
 
 
 def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> View:
-    """Say why the run waits, if that lasts."""
+    """Poll the run until `is_reached`, and return it. If the run has to wait for long, say why."""
     began_s = time.monotonic()
-    told = ""
+    last_message = ""
     path = _path(run) + (f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else "")
     polls = poll(
         client,
@@ -182,8 +192,9 @@ def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> Vie
     )
     try:
         while not is_reached(run):
-            if run["message"] not in ("", told) and time.monotonic() - began_s > POLL_MAX_S:
-                _notify(f"run {run['name']} waits: {(told := run['message'])}")
+            if run["message"] not in ("", last_message) and time.monotonic() - began_s > POLL_MAX_S:
+                last_message = run["message"]
+                _notify(f"run {run['name']} waits: {last_message}")
             run = next(polls)
     except ServerRefusalError as error:  # not found
         raise CommandError(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
@@ -225,7 +236,7 @@ def cancel(client: Client, name: str, run_name: str, why: str, form: str) -> Non
     Examples:
       skep job cancel shop_report --why "wrong month"
     """
-    active = [] if run_name else [one["name"] for one in client.get(_runs_path(name)) if one["state"] in ACTIVE]
+    active = [] if run_name else [run["name"] for run in client.get(_runs_path(name)) if run["state"] in ACTIVE]
     if not run_name and len(active) != 1:
         raise CommandError(
             f"name one of the active runs: {', '.join(active)}" if active else f"{name} has no active run"
@@ -294,11 +305,14 @@ def logs(client: Client, name: str, run_name: str, failed: bool, **options: Any)
 
 
 def _newest(runs: Sequence[View], name: str, *, failed: bool, follow: bool) -> View:
-    """For --failed, the workload's own command comes first, because its failure is the one that is a problem."""
+    """The run whose output `job logs` shows by default.
+
+    For --failed, the workload's own command comes first, because its failure is the one that is a problem.
+    """
     if failed:
-        found = sorted((one for one in runs if one["state"] == "failed"), key=lambda one: bool(one["program"]))
+        found = sorted((run for run in runs if run["state"] == "failed"), key=lambda run: bool(run["program"]))
     else:
-        found = [one for one in runs if one["startedSeconds"] or (follow and not _has_ended(one))] or list(runs)
+        found = [run for run in runs if run["startedSeconds"] or (follow and not _has_ended(run))] or list(runs)
     if not found:
         raise CommandError(f"{name} has no {'failed run' if failed else 'runs'}")
     return found[0]

@@ -1,4 +1,4 @@
-"""`skep secret`: the encrypted files of an installation. These commands call no server."""
+"""The `secret` commands, which manage the encrypted files of an installation. They call no server."""
 
 import os
 import select
@@ -16,7 +16,7 @@ VALUE_BYTES_MAX = 500 * 1024 - 1
 """The largest secret that a Swarm accepts."""
 
 PROMPT_BYTES_MAX = 1023
-"""A terminal silently cuts longer lines: at this length on macOS, and at 4095 bytes on Linux."""
+"""The length at which a terminal may silently cut a line: this on macOS, and 4095 bytes on Linux."""
 
 PASTE_S = 0.1
 """Input that follows a line this quickly was pasted with it."""
@@ -106,7 +106,8 @@ def _read_value(name: str, *, raw: bool) -> bytes:
         raise CommandError("cannot read the value; nothing was changed") from error
     if len(value) > VALUE_BYTES_MAX:
         raise CommandError(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
-    value = value if raw else _without_line_end(value)
+    if not raw:
+        value = _without_line_end(value)
     if not value:  # usually from a failed command before the pipe
         raise CommandError("the value is empty; nothing was changed")
     return value
@@ -122,7 +123,10 @@ def _prompted(name: str) -> bytes:
 
 
 def _hidden_input(prompt: str) -> bytes:
-    """A line, and the rest of a paste. getpass would drop that rest, and the secret would be its first line."""
+    """Read a line without echo, and the rest of a paste.
+
+    getpass would drop that rest, and the secret would be its first line.
+    """
     terminal = sys.stdin.fileno()
     usual = termios.tcgetattr(terminal)
     hidden = termios.tcgetattr(terminal)
@@ -141,6 +145,10 @@ def _hidden_input(prompt: str) -> bytes:
 
 
 def _without_line_end(value: bytes) -> bytes:
-    """Files such as SSH keys need their last line end, and a binary key may end with that byte by chance."""
+    """Remove the line end of a single line of text. Any other value stays as it is.
+
+    Files such as SSH keys need their last line end, and a binary key may end with that byte by chance.
+    """
     line = value.removesuffix(b"\r\n" if value.endswith(b"\r\n") else b"\n")
-    return line if "".join(line.decode(errors="surrogateescape").split()).isprintable() and b"\n" not in line else value
+    is_text = "".join(line.decode(errors="surrogateescape").split()).isprintable()
+    return line if is_text and b"\n" not in line else value

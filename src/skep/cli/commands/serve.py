@@ -43,5 +43,5 @@ def down(form: str, **flags: Flag) -> None:
     from skep.server.daemon import tear_down  # noqa: PLC0415 - the whole server
 
     removed = tear_down(settings_of(flags))
-    table = Table(("REMOVED",), tuple((one,) for one in removed))
+    table = Table(("REMOVED",), tuple((name,) for name in removed))
     emit(list(removed), form, lambda: show(table, "There was nothing to remove."))

@@ -1,4 +1,7 @@
-"""The commands for a stack's data: `stack backup`, `backups`, `restore`, `drill`, `wait` and `cancel`."""
+"""The commands for a stack's data: `stack backup`, `backups`, `restore`, `drill`, `wait` and `cancel`.
+
+A *set* is one backup of all volumes of a stack. A *drill* is a trial restore of a set into scratch volumes.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -70,6 +73,7 @@ def drill(
 
 
 def _source(at: Mapping[str, object] | None) -> dict[str, object]:
+    """The request's fields for --at. An ID names a set here, not a snapshot."""
     return {"setId" if field == "snapshot" else field: value for field, value in (at or {}).items()}
 
 
@@ -97,10 +101,14 @@ def wait(client: Client, name: str, awaited: str, timeout_s: float, form: str) -
 def _newest_id(client: Client, name: str, kind: str) -> str:
     """The running transfer of this kind, or else the last one. A skipped one can be newer than the running one."""
     client.on_stale = reject_stale
-    found = [one for one in client.get(stack_path(name, "backups?stored=true"))["transfers"] if one["kind"] == kind]
+    found = [
+        transfer
+        for transfer in client.get(stack_path(name, "backups?stored=true"))["transfers"]
+        if transfer["kind"] == kind
+    ]
     if not found:
         raise CommandError(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
-    newest = next((one for one in found if one["state"] == "running"), found[0])
+    newest = next((transfer for transfer in found if transfer["state"] == "running"), found[0])
     if newest["state"] != "running":
         CommandError(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()
     return str(newest["id"])
@@ -153,6 +161,8 @@ def _backups_lines(found: View) -> Iterator[str]:
 
 
 class _Requests(TransferRequests):
+    """The transfer requests about one stack."""
+
     kinds = "backup, restore or drill"
 
     def path(self, rest: str) -> str:

@@ -116,7 +116,7 @@ def _is_at(view: View, commit: str) -> bool:
 
 
 class _AwaitedCommit:
-    """Decides when the wait for a commit ends. The server retries an unreachable repository, so that does not."""
+    """Decides when the wait for a commit ends. An unreachable repository does not end it: the server retries that."""
 
     def __init__(self, commit: str) -> None:
         self._commit = commit
@@ -131,19 +131,25 @@ class _AwaitedCommit:
             self._was_newest = True
             return view["state"] in ("synced", "failed")
         # A forced push can bring an earlier commit back. Only the second new poll has surely begun after that push.
-        is_earlier = any(one.startswith(self._commit) for one in view["earlier"])
+        is_earlier = any(commit_id.startswith(self._commit) for commit_id in view["earlier"])
         return self._was_newest or (is_earlier and len(self._polls - {0}) > 2)
 
 
 def _wait(client: Client, has_ended: Callable[[View], bool], timeout_s: float, form: str, commit: str = "") -> None:
-    """Print the last status. Raises CommandError unless it is a success of `commit`, or of any commit if that is empty."""
+    """Wait until `has_ended`, and print the last status.
+
+    Raises CommandError unless it is a success of `commit`, or of any commit if that is empty.
+    """
     deadline_s = time.monotonic() + timeout_s
     with open_progress() as progress:
         for view in poll(client, lambda: client.get(PATH), progress.say, GOES_ON, deadline_s=deadline_s):
             is_elsewhere = bool(commit) and not _is_at(view, commit)
-            text = f"waiting for commit {short(commit)}; " * is_elsewhere + progress_text(view)
+            text = progress_text(view)
+            if is_elsewhere:
+                text = f"waiting for commit {short(commit)}; {text}"
             progress.say(text)
-            if is_over := has_ended(view):
+            is_over = has_ended(view)
+            if is_over:
                 break
     _show(view, form)
     if not is_over:

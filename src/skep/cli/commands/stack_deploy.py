@@ -62,10 +62,11 @@ def _logins(stack: dict[str, Any]) -> dict[str, str]:
     from skep.docker.registry_auth import credentials, registry_of  # noqa: PLC0415 - the server's Docker client
 
     folder = Path(os.environ.get("DOCKER_CONFIG") or expanded("~/.docker"))
-    images = [one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in stack.get("Services", {}).values()]
+    services = stack.get("Services", {}).values()
+    images = [service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
     by_registry = {registry_of(image): image for image in images}
     found = {registry: asyncio.run(credentials(folder, image)) for registry, image in by_registry.items()}
-    for complaint in sorted({one.complaint for one in found.values() if one.complaint}):
+    for complaint in sorted({login.complaint for login in found.values() if login.complaint}):
         print(f"skep: warning: {plain(complaint)}", file=sys.stderr)
     return {image: header for image in images if (header := found[registry_of(image)].header)}
 

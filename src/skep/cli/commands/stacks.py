@@ -21,7 +21,7 @@ def name_unmanaged(client: Client) -> None:
     """Name the stacks that skep could adopt, on standard error."""
     flush()
     if found := client.get("/v1/unmanaged-stacks"):
-        names = ", ".join(f"{one['name']} (cluster {one['cluster']})" for one in found)
+        names = ", ".join(f"{stack['name']} (cluster {stack['cluster']})" for stack in found)
         sys.stderr.write(
             f"Not managed by skep: {plain(names)}. To take one over, run `skep stack deploy -c FILE NAME --adopt`.\n"
         )
@@ -37,7 +37,7 @@ def services(client: Client, name: str, selected: tuple[str, ...], quiet: bool, 
     """
     found = client.get(_path(name, "services", selected))
     if quiet:
-        say(*(plain(one["name"]) for one in found))
+        say(*(plain(service["name"]) for service in found))
     else:
         emit(found, form, lambda: show(stack_tables.services(found), f"stack/{name} has no services."))
 
@@ -54,24 +54,23 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
     """
     listed = client.get(_path(name, "services", selected))
     found = [{"service": service["name"], **replica} for service in listed for replica in service["replicas"]]
-    unknown = [one for one in listed if one["desired"] and not one["replicas"] and one["state"] != "completed"]
+    unknown = [
+        service
+        for service in listed
+        if service["desired"] and not service["replicas"] and service["state"] != "completed"
+    ]
     if unknown:
         state = tables.state_of(client.get(path_of("stack", name)))
-        for one in unknown:
-            why = one["detail"] or state.detail or f"the stack is {state.word}"
-            sys.stderr.write(f"skep: warning: no replica of {plain(one['name'])} is known: {plain(why)}\n")
+        for service in unknown:
+            why = service["detail"] or state.detail or f"the stack is {state.word}"
+            sys.stderr.write(f"skep: warning: no replica of {plain(service['name'])} is known: {plain(why)}\n")
     if quiet:
-        say(*(plain(one["id"]) for one in found if one["id"]))
+        say(*(plain(replica["id"]) for replica in found if replica["id"]))
         return
     table = stack_tables.replicas(found, no_trunc)
     lines = table.lines() if no_trunc else show_whole(table)
-    emit(
-        found,
-        form,
-        lambda: (
-            lines if found else [f"No replicas{' are known' if unknown else ''}. See `skep stack services {name}`."]
-        ),
-    )
+    nothing = f"No replicas{' are known' if unknown else ''}. See `skep stack services {name}`."
+    emit(found, form, lambda: lines if found else [nothing])
 
 
 def describe(client: Client, name: str, form: str) -> None:
@@ -91,7 +90,8 @@ def _description(client: Client, view: View) -> list[str]:
     lines = tables.facts(view, fetch_advice(client, view))
     found = stack_tables.services(client.get(_path(view["name"], "services", ())))
     for table in (tables.conditions(view), found):
-        lines += ["", *show_whole(table)] if table.rows else []
+        if table.rows:
+            lines += ["", *show_whole(table)]
     lines += volumes_of(view, show_whole)
     if troubled := tables.troubled_services(view):
         lines += last_outputs(client, troubled)
@@ -193,7 +193,7 @@ def rm(
     for path in paths:
         try:
             summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client, path)}
-            changes += [{**one, **summary} for one in client.delete(with_query(path, why, condition))]
+            changes += [{**change, **summary} for change in client.delete(with_query(path, why, condition))]
         except ServerRefusalError as refusal:
             errors.append(str(refusal))
     if changes:
@@ -204,8 +204,8 @@ def rm(
 
 def _removal_lines(client: Client, path: str) -> list[str]:
     plan = client.post(f"{path}/delete/plan", {})[0]["stack"]
-    return [*(f"removes service {one['name']}" for one in plan["services"]), *plan["notes"]]
+    return [*(f"removes service {service['name']}" for service in plan["services"]), *plan["notes"]]
 
 
 def _path(stack: str, route: str, selected: tuple[str, ...]) -> str:
-    return with_query(f"{path_of('stack', stack)}/{route}", "", *(f"service={quoted(one)}" for one in selected))
+    return with_query(f"{path_of('stack', stack)}/{route}", "", *(f"service={quoted(service)}" for service in selected))

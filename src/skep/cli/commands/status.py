@@ -37,7 +37,10 @@ def _source(client: Client) -> list[str]:
 
 
 def _omitted(error: CommandError, heading: str) -> list[str]:
-    """The status is worth printing without a part. A server that lacks it answers 404, or 403 to a viewer."""
+    """The lines that replace a part of the status that could not be fetched.
+
+    The status is worth printing without a part. A server that lacks it answers 404, or 403 to a viewer.
+    """
     is_absent = isinstance(error, ServerRefusalError) and error.status in (403, 404)
     return [] if is_absent else f"{heading}: {plain(str(error))}".split("\n")
 
@@ -47,7 +50,7 @@ def _unmanaged(client: Client) -> list[str]:
         stacks = client.get("/v1/unmanaged-stacks")
     except CommandError as error:
         return _omitted(error, "\nCannot list the stacks that run without skep")
-    rows = tuple((one["name"], one["cluster"], str(one["services"]), one["command"]) for one in stacks)
+    rows = tuple((stack["name"], stack["cluster"], str(stack["services"]), stack["command"]) for stack in stacks)
     lines = Table(("STACK", "CLUSTER", "SERVICES", "COMMAND"), rows).lines()
     return ["", "Not managed by skep. To adopt a stack, run its command with its file:", *lines] if rows else []
 
@@ -81,14 +84,21 @@ def _problem_lines(problems: Sequence[View], ready: set[str], wide: bool) -> lis
     limit = None if wide else SHOWN
     for attention, heading in HEADINGS.items():
         if found := [problem for problem in problems if problem["attention"] == attention]:
-            lines += ["", f"{heading}:", *(line for one in found[:limit] for line in _problem(one, ready, limit))]
+            lines += [
+                "",
+                f"{heading}:",
+                *(line for problem in found[:limit] for line in _problem(problem, ready, limit)),
+            ]
             if limit and len(found) > limit:
                 lines.append(f"  and {len(found) - limit} more: skep status -o wide")
     return lines
 
 
 def _problem(problem: View, ready: set[str], limit: int | None) -> list[str]:
-    """`ready` names the workloads that the table shows as Ready. A Swarm notices a failed machine later than skep."""
+    """The lines of one problem.
+
+    `ready` names the workloads that the table shows as Ready. A Swarm notices a failed machine later than skep.
+    """
     now_s = time.time()
     services = [] if problem["kind"] == "workload" else problem["services"]
     more = f" and {len(services) - limit} more" if limit and len(services) > limit else ""

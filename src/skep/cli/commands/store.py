@@ -26,8 +26,9 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
 
     done = copy_store(settings_of(flags), source, target, force=force)
     view = {"from": done.source, "to": done.target, "specs": done.specs, "documents": done.documents}
+    noun = "spec" if done.specs == 1 else "specs"
     lines = [
-        f"copied {done.source} to {done.target}: {done.specs} spec{'s' * (done.specs != 1)}, verified",
+        f"copied {done.source} to {done.target}: {done.specs} {noun}, verified",
         f"Start skep with --store {done.target}. Servers now refuse {done.source}.",
     ]
     emit(view, form, lambda: lines)
@@ -38,7 +39,7 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
 def _notes(done: "Moved") -> list[str]:
     """Say where the groups on one host live, and how to keep their machines."""
     notes = [
-        f"The machines of group{'s' * (len(groups) > 1)} {', '.join(groups)} live on server {server}."
+        f"The machines of {'groups' if len(groups) > 1 else 'group'} {', '.join(groups)} live on server {server}."
         for server, groups in done.homes.items()
     ]
     if not notes:

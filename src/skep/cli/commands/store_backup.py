@@ -83,7 +83,10 @@ def _folder(flags: dict[str, Flag]) -> Path:
 
 
 def _names_a_store(flags: dict[str, Flag]) -> bool:
-    """Whether the settings are needed. They may be invalid, for example until a restore brings their files back."""
+    """Whether a flag, a variable or skep.toml names a store, so that the settings must be loaded.
+
+    They are not loaded otherwise: they may be invalid, for example until a restore brings their files back.
+    """
     if flags.get("store") or os.environ.get("SKEP_STORE"):
         return True
     named = flags.get("config") or os.environ.get("SKEP_CONFIG")
@@ -96,5 +99,5 @@ def _names_a_store(flags: dict[str, Flag]) -> bool:
 
 def _report(done: "Copied", form: str, what: str) -> None:
     view = {"path": str(done.path), "specs": done.specs, "files": done.files}
-    specs = f"{done.specs} spec{'s' * (done.specs != 1)}"
-    emit(view, form, lambda: [f"{what}: {specs}"])
+    noun = "spec" if done.specs == 1 else "specs"
+    emit(view, form, lambda: [f"{what}: {done.specs} {noun}"])

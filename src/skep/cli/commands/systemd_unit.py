@@ -46,11 +46,12 @@ def systemd_unit(**flags: Flag) -> None:
     values = given(flags)
     for setting in SETTINGS:
         value = values.get(setting.name, ())
-        for one in value if isinstance(value, tuple) else (value,):
+        items = value if isinstance(value, tuple) else (value,)
+        for item in items:
             is_resolved = setting.name in ("store", "store_tls")
             words += [
                 setting.flag,
-                str(getattr(settings, setting.name)) if is_resolved else _absolute(one, setting.unit),
+                str(getattr(settings, setting.name)) if is_resolved else _absolute(item, setting.unit),
             ]
     own = {row.env: row.flag for row in SETTINGS if row.name not in values}
     instead = own | ({} if settings.engine else dict.fromkeys(ENGINE_VARIABLES, "--engine"))
@@ -62,7 +63,8 @@ def systemd_unit(**flags: Flag) -> None:
     is_for_user = os.geteuid() != 0 and settings.state_dir != Path(SYSTEM_STATE_DIR)
     if is_for_user:
         sys.stderr.write("skep: this is a user's unit; to start it at boot, also run `loginctl enable-linger`\n")
-    install, target = (INSTALL_FOR_USER, "default.target") if is_for_user else (INSTALL_FOR_SYSTEM, "multi-user.target")
+    install = INSTALL_FOR_USER if is_for_user else INSTALL_FOR_SYSTEM
+    target = "default.target" if is_for_user else "multi-user.target"
     head = f"# Written by `skep systemd-unit`.\n{install}"
     say(*UNIT.format(head=head, command=" ".join(map(quoted, words)), target=target).splitlines())
 
@@ -79,4 +81,5 @@ def _absolute(word: str, unit: str) -> str:
 def quoted(word: str) -> str:
     """A word of a systemd command line (systemd.service(5)): specifiers and variables doubled, quoted where needed."""
     plain = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
-    return f'"{plain}"' if plain != word or not word or any(one.isspace() or one == "'" for one in word) else plain
+    needs_quotes = plain != word or not word or any(char.isspace() or char == "'" for char in word)
+    return f'"{plain}"' if needs_quotes else plain

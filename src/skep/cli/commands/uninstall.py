@@ -1,4 +1,4 @@
-"""`skep uninstall`: removes an installation's servers and keys from its hosts."""
+"""The command `uninstall`, which removes an installation's servers and keys from its hosts."""
 
 import asyncio
 import os
@@ -54,6 +54,7 @@ def uninstall(
 
 
 def _backup_file(folder: Folder, given: str | None) -> Path:
+    """The file for skep's state. Raises CommandError unless it is new, writable and outside the folder."""
     usual = f"skep-{folder.marker.name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
     file = home_folder("--backup") / usual if given is None else absolute(given)
     if os.path.lexists(file):

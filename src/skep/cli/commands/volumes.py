@@ -9,7 +9,10 @@ from skep.cli.tables import View
 from skep.cli.volume_tables import plan_lines, volume_lines
 
 CHANGE_S = 180.0
-"""The server asks every node for its volumes, and waits for containers to stop before it deletes one."""
+"""The timeout of a pin or a removal.
+
+The server asks every node for its volumes, and waits for containers to stop before it deletes one.
+"""
 
 
 def ls(client: Client, cluster: str, form: str) -> None:
@@ -84,7 +87,9 @@ def rm(
       skep volume rm shop_data --yes --why "the shop is closed"
     """
     is_plan = dry_run or not (confirmed or force)
-    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan} | ({"node": node} if node else {})
+    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan}
+    if node:
+        body["node"] = node
     change = client.post(volume_path(name, "remove"), body, CHANGE_S)
     if is_plan and not (dry_run or change["losses"]) and can_ask(form):
         _show(change, form, "")
@@ -94,8 +99,8 @@ def rm(
         change = client.post(volume_path(name, "remove"), body | {"dryRun": False}, CHANGE_S)
         change |= {part: [line for line in change[part] if line not in shown[part]] for part in ("steps", "notes")}
     data = f"the old copy of volume {name} on node {node}" if node else f"the data of volume {name}"
-    done = f"T{data[1:]} is given up."
-    _show(change, form, "Nothing was changed." if is_plan else "" if change["error"] else done)
+    done = "" if change["error"] else f"T{data[1:]} is given up."
+    _show(change, form, "Nothing was changed." if is_plan else done)
     if change["error"]:
         raise CommandError(plain(change["error"]))
     if is_plan and change["losses"] and not (force or node):

@@ -58,6 +58,10 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
 
 
 def _awaited_generation(view: View) -> int:
-    """If skep has rolled a stack back, the wait is for the failed deploy, so that it does not report a success."""
+    """The generation that the object must reach, usually its newest.
+
+    If skep has rolled a stack back, the wait is for the failed deploy, so that it does not report a success.
+    """
     is_rolled_back = view["kind"] == "stack" and rollback_detail(view)
-    return int(view["generation"]) - bool(is_rolled_back and view["observedGeneration"] == view["generation"])
+    newest = int(view["generation"])
+    return newest - 1 if is_rolled_back and view["observedGeneration"] == newest else newest

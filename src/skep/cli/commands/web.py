@@ -1,4 +1,4 @@
-"""`skep open`: prints a link to the web page and opens it in a browser."""
+"""The command `open`, which prints a link to the web page and opens it in a browser."""
 
 import html
 import os
@@ -38,7 +38,7 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
     remote_uid, login = client.remote_user() or (None, [])
     if login and user and not (user == "any" or user.isdecimal()):
         raise CommandError(f"the users of {client.path} are not known here: pass a user ID or `any` to --user")
-    uid = _uid_of(user) if user else None if viewer else _login_uid() if remote_uid is None else remote_uid
+    uid = _link_uid(user, remote_uid, viewer=viewer)
     try:
         link = client.post("/v1/web/link", {"role": "viewer" if viewer else "admin", "uid": uid, "rotate": rotate})
     except ServerRefusalError as error:
@@ -81,6 +81,15 @@ def _on_socket(client: Client) -> Client:
     )
 
 
+def _link_uid(user: str | None, remote_uid: int | None, *, viewer: bool) -> int | None:
+    """The user on the server's host who may use the link. None allows any user."""
+    if user:
+        return _uid_of(user)
+    if viewer:
+        return None
+    return _login_uid() if remote_uid is None else remote_uid
+
+
 def _uid_of(user: str) -> int | None:
     if user == "any":
         return None
@@ -102,7 +111,10 @@ def _login_uid() -> int:
 
 
 def _open_through_tunnel(url: str, login: list[str]) -> None:
-    """The browser gets the link only once ssh has the port. ssh ends with its input, also if skep is killed."""
+    """Open the link in a browser through `ssh -L`, and keep the tunnel open until Ctrl-C.
+
+    The browser gets the link only once ssh has the port. ssh ends with its input, also if skep is killed.
+    """
     address = url.split("/")[2]
     options = ("RemoteCommand=none", "ControlPath=none", "ExitOnForwardFailure=yes", "ClearAllForwardings=no")
     command = ["ssh", "-T", *(f"-o{option}" for option in options), "-L", f"{address}:{address}", *login]
@@ -124,7 +136,10 @@ def _has_browser() -> bool:
 
 
 def _open_browser(url: str, folder: Path) -> bool:
-    """Pass the link in a private file, because every user can read the arguments of a process."""
+    """Open the link in a browser, and return whether that worked.
+
+    The link is passed in a private file, because every user can read the arguments of a process.
+    """
     if not _has_browser():
         return False
     path = folder / REDIRECT_FILE
@@ -147,5 +162,6 @@ def _login_here(uid: int) -> str:
 
 
 def _tunnel(url: str, login: list[str]) -> str:
+    """The line with the ssh command that forwards the link's port."""
     address = url.split("/")[2]
     return f"  ssh -N -L {address.removeprefix('127.0.0.1:')}:{address} {' '.join(login)}\n"

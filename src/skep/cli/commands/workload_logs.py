@@ -62,8 +62,10 @@ def print_logs(
     now_ns = time.time_ns()
     since_ns = max(0, at_ns) if ago_s is None else now_ns - int(min(ago_s * 1e9, now_ns))
     query = f"follow={int(follow)}&since={since_ns // 10**9}.{since_ns % 10**9:09d}"
-    query += "" if tail is None else f"&tail={tail}"
-    query += "&previous=1" if previous else ""
+    if tail is not None:
+        query += f"&tail={tail}"
+    if previous:
+        query += "&previous=1"
     stream = EventStream(client, f"{path}{'&' if '?' in path else '?'}{query}")
     printer = _Printer(prefix=not no_prefix, timestamps=timestamps)
     code = 0
@@ -126,9 +128,8 @@ def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
                 raise
             failures += 1
             if failures == 2:  # the first attempt is silent: the server disconnects a reader that pauses, like `less`
-                _notify(
-                    f"{error if isinstance(error, ServerRefusalError) else 'lost the connection to the server'}; reconnecting"
-                )
+                cause = error if isinstance(error, ServerRefusalError) else "lost the connection to the server"
+                _notify(f"{cause}; reconnecting")
             time.sleep(RECONNECT_S)
 
 
@@ -164,7 +165,8 @@ class _Printer:
             node = source["node"]
             if (replica, node) not in self._labels:
                 label = plain(replica if replica.endswith(f".{node}") else f"{replica}@{node}")
-                self._labels[replica, node], self._width = label, max(self._width, len(label))
+                self._labels[replica, node] = label
+                self._width = max(self._width, len(label))
                 self._colours.setdefault(replica, PALETTE[len(self._colours) % len(PALETTE)])
 
     def print(self, lines: Sequence[Line]) -> None:
