@@ -24,8 +24,12 @@ def api_request(method: str, path: str, body: object = None, headers: Mapping[st
 
 def with_reason(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
     """Add `--why` and `--if-generation` to a request body, if given."""
-    condition = {} if if_generation is None else {"ifGeneration": if_generation}
-    return {**body, **condition, "why": why} if why else {**body, **condition}
+    body = dict(body)
+    if if_generation is not None:
+        body["ifGeneration"] = if_generation
+    if why:
+        body["why"] = why
+    return body
 
 
 def with_query(path: str, why: str, *others: str) -> str:
@@ -53,7 +57,7 @@ def stack_path(name: str, rest: str) -> str:
 
 
 def _below(noun: str, name: str, rest: str) -> str:
-    """Rejects a name that would lead to another route."""
+    """An API path below a volume or a stack. Rejects a name that would lead to another route."""
     if not name.strip(".") or "/" in name:
         raise CommandError(f"{name!r} is not a {noun}'s name. List the {noun}s with `skep {noun} ls`")
     return f"/v1/{noun}s/{quoted(name)}/{rest}"

@@ -26,7 +26,10 @@ _NODE_EFFECTS = {
 }
 
 UNLESS_FOUND = " (not counting any that a new object takes over or replaces)"
-"""Apply stores a new key without asking an engine for its members; plan does ask."""
+"""The end of the totals if an apply has created an object.
+
+An apply stores a new key without asking an engine for its members. A plan does ask.
+"""
 
 
 def report_changes(
@@ -50,62 +53,67 @@ def report_changes(
 
 def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], summed: bool) -> list[str]:
     """Insert the changed fields below each row. Users need to see when an omitted field was reset."""
-    header, *told = lines
-    below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one), *_notes(one))]
-    has_changes = any(one["change"] != "unchanged" for one in changes)
-    is_new = any(one["change"] == "created" and _may_exist(one) for one in changes)
-    return [
-        header,
-        *below,
-        *([total(changes) + UNLESS_FOUND * is_new] if summed and has_changes and _needs_total(changes) else []),
+    header, *rows = lines
+    below = [
+        line for row, change in zip(rows, changes, strict=True) for line in (row, *details(change), *_notes(change))
     ]
+    has_changes = any(change["change"] != "unchanged" for change in changes)
+    is_new = any(change["change"] == "created" and _may_exist(change) for change in changes)
+    if summed and has_changes and _needs_total(changes):
+        below.append(total(changes) + (UNLESS_FOUND if is_new else ""))
+    return [header, *below]
 
 
-def _may_exist(one: Change) -> bool:
-    """An apply has logged in to all hosts, so its count of nodes is exact."""
-    return any(effect["what"] != "node" for effect in one.get("effects", ()))
+def _may_exist(change: Change) -> bool:
+    """Whether a new object may already have members that its effects do not count.
+
+    An apply has logged in to all hosts, so its count of nodes is exact.
+    """
+    return any(effect["what"] != "node" for effect in change.get("effects", ()))
 
 
-def _notes(one: Change) -> list[str]:
-    return [f"{INDENT}Note: {plain(note)}" for note in one.get("notes", ())]
+def _notes(change: Change) -> list[str]:
+    return [f"{INDENT}Note: {plain(note)}" for note in change.get("notes", ())]
 
 
 def _needs_total(found: Sequence[Change]) -> bool:
-    """A single stack already ends with its own totals."""
-    return len(found) > 1 or any(not one.get("stack") for one in found)
+    """Whether to print totals. A single stack already ends with its own."""
+    return len(found) > 1 or any(not change.get("stack") for change in found)
 
 
-def details(one: Change) -> list[str]:
+def details(change: Change) -> list[str]:
     """The changed fields, then their effects on members. An older server may send neither."""
-    if one.get("rotated"):
-        return name_lines(one["key"].partition("/")[2], one["rotated"])
-    if one.get("stack"):
-        return plan_lines(one["stack"])
-    effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
-    return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects, planned_run(one)) if text]
+    if change.get("rotated"):
+        return name_lines(change["key"].partition("/")[2], change["rotated"])
+    if change.get("stack"):
+        return plan_lines(change["stack"])
+    effects = [_effect(**effect) for effect in change.get("effects", ())] if change["change"] != "unchanged" else []
+    return [f"{INDENT}{plain(text)}" for text in (*change.get("changed", ()), *effects, planned_run(change)) if text]
 
 
 def total(found: Sequence[Change]) -> str:
-    """`Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
+    """The line of totals: `Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
     changes: dict[str, int] = {}
     effects: dict[tuple[str, str, bool], int] = {}
     order = ("create", "replace", "remove", "move", "resolve", "stop", "start", *_NODE_EFFECTS)
-    for one in found:
-        word = _change_word(one)
+    for entry in found:
+        word = _change_word(entry)
         changes[word] = changes.get(word, 0) + 1
-        for effect in one.get("effects", ()) if one["change"] != "unchanged" else ():
+        if entry["change"] == "unchanged":
+            continue
+        for effect in entry.get("effects", ()):
             if effect["effect"] != "keep":
                 kind = (effect["effect"], effect["what"], effect["disks"])
                 effects[kind] = effects.get(kind, 0) + effect["count"]
-    told = [
-        _effect(*kind[:2], count, kind[2])
-        for kind, count in sorted(effects.items(), key=lambda item: order.index(item[0][0]))
+    phrases = [
+        _effect(verb, what, count, disks)
+        for (verb, what, disks), count in sorted(effects.items(), key=lambda item: order.index(item[0][0]))
     ]
-    return "Total: " + "; ".join([", ".join(f"{count} {change}" for change, count in changes.items()), *told])
+    return "Total: " + "; ".join([", ".join(f"{count} {change}" for change, count in changes.items()), *phrases])
 
 
 def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[str] = ()) -> str:
-    """`3 machines to replace, their disks will be deleted: m1, m2, m3`."""
+    """Describe one effect on members: `3 machines to replace, their disks will be deleted: m1, m2, m3`."""
     subject = f"{count} {what}" if count == 1 else f"{count} {what}s"
     if effect == "keep":
         return f"{subject} {'keeps' if count == 1 else 'keep'} running without a restart"
@@ -116,8 +124,8 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
     gone = ", its disk will be deleted" if count == 1 else ", their disks will be deleted"
     named = [*members]
     names = ", ".join(named[:MEMBERS_MAX]) + (", …" if len(named) > MEMBERS_MAX else "")
-    told = _NODE_EFFECTS.get(effect) or f"to {effect}{gone if disks else ''}"
-    return f"{subject} {told}" + (f": {names}" if names else "")
+    phrase = _NODE_EFFECTS.get(effect) or f"to {effect}{gone if disks else ''}"
+    return f"{subject} {phrase}" + (f": {names}" if names else "")
 
 
 def report_plans(
@@ -131,16 +139,16 @@ def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
     """The plan table, with details below each object and totals at the end."""
     header, *rows = show(plan_table(plans))
     lines = [header]
-    for one in plans:
-        count = max(1, len(one["actions"]) + len(one["notes"]))
-        lines += [*rows[:count], *details(one)]
+    for plan in plans:
+        count = max(1, len(plan["actions"]) + len(plan["notes"]))
+        lines += [*rows[:count], *details(plan)]
         rows = rows[count:]
     return [*lines, total(plans)] if _needs_total(plans) else lines
 
 
 def change_table(found: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each spec, with its change and generation."""
-    rows = tuple((one["key"], _change_word(one), str(one["generation"])) for one in found)
+    rows = tuple((change["key"], _change_word(change), str(change["generation"])) for change in found)
     return Table(("KEY", "CHANGE", "GENERATION"), rows)
 
 
@@ -148,7 +156,7 @@ def plan_table(found: Sequence[Mapping[str, Any]]) -> Table:
     """A line for each action, then for each note; a key without either has one line of its own."""
     rows: list[tuple[str, ...]] = []
     for plan in found:
-        acts = [(one["kind"], one["reason"], one["text"]) for one in plan["actions"]]
+        acts = [(action["kind"], action["reason"], action["text"]) for action in plan["actions"]]
         notes = [("note", "", note) for note in plan["notes"]]
         rows += [(plan["key"], _change_word(plan), *act) for act in (acts + notes) or [("", "", "")]]
     if all(plan.get("stack") for plan in found) and not any(row[2] for row in rows):
@@ -156,7 +164,7 @@ def plan_table(found: Sequence[Mapping[str, Any]]) -> Table:
     return Table(("KEY", "CHANGE", "ACTION", "REASON", "DETAIL"), tuple(rows))
 
 
-def _change_word(one: Change) -> str:
-    """A new stack that takes over running services is shown as adopted."""
-    is_adopted = one["change"] == "created" and one.get("stack") and one["stack"]["totals"]["adopted"]
-    return "adopted" if is_adopted else str(one["change"])
+def _change_word(change: Change) -> str:
+    """The word in the CHANGE column. A new stack that takes over running services is shown as adopted."""
+    is_adopted = change["change"] == "created" and change.get("stack") and change["stack"]["totals"]["adopted"]
+    return "adopted" if is_adopted else str(change["change"])

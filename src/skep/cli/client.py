@@ -25,7 +25,7 @@ from skep.system import server_socket
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 TIMEOUT_S = 30.0
-"""Requests only store or read. The server does the slow work afterwards."""
+"""The timeout of an ordinary request. It only stores or reads, and the server does the slow work afterwards."""
 
 OUTAGE_S_MAX = 20.0
 """Time allowed for a server to restart, or for another one to take over after a crash."""
@@ -44,11 +44,9 @@ class UnusableError(OSError):
 
 def is_outage(error: CommandError) -> bool:
     """Whether a read may succeed after a restart or a change of leader."""
-    return (
-        error.status == 503
-        if isinstance(error, ServerRefusalError)
-        else isinstance(error, NoServerError | ConnectionLostError | StaleAnswerError)
-    )
+    if isinstance(error, ServerRefusalError):
+        return error.status == 503
+    return isinstance(error, NoServerError | ConnectionLostError | StaleAnswerError)
 
 
 def stale_age_s(headers: Mapping[str, str]) -> float | None:
@@ -143,7 +141,11 @@ class Client:
         """Try another server first from now on, if there is one."""
 
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
-        """Raises NoServerError, Refusal or ConnectionLostError, or a plain Failure for errors that waiting does not mend."""
+        """Send a request, and return the parsed response.
+
+        Raises NoServerError, ServerRefusalError or ConnectionLostError, or a plain CommandError for errors that waiting
+        does not mend.
+        """
         is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
         with self.waiting(path):
             response = self._exchange(api_request(method, path, body), is_read, timeout_s)
@@ -172,7 +174,9 @@ class Client:
         try:
             return exchange(connection, request)
         except (OSError, ResponseError) as error:
-            raise (self.failure if is_read else self.failed_change)(error, timeout_s) from error
+            if is_read:
+                raise self.failure(error, timeout_s) from error
+            raise self.failed_change(error, timeout_s) from error
         finally:
             connection.close()
 
@@ -184,7 +188,8 @@ class Client:
         if age_s is None:
             return
         self.stale_cause = "the server cannot reach the leader" if leader else NO_LEADER
-        self.on_stale(f"{self.stale_cause}, and this data is {'not current' if leader else f'{age(age_s)} old'}")
+        staleness = "not current" if leader else f"{age(age_s)} old"
+        self.on_stale(f"{self.stale_cause}, and this data is {staleness}")
 
     def _warn(self, text: str) -> None:
         if not self._has_warned:
@@ -202,13 +207,11 @@ class Client:
         return CommandError(f"the process at {self.path} is not a skep server: {error}")
 
     def failed_change(self, error: Exception, timeout_s: float) -> CommandError:
-        """The same for a change that was sent."""
+        """Like `failure`, for a change that was sent. After a lost connection, it adds that the outcome is unknown."""
         failure = self.failure(error, timeout_s)
-        return (
-            ConnectionLostError(f"{failure}\n{UNKNOWN_OUTCOME}")
-            if isinstance(failure, ConnectionLostError)
-            else failure
-        )
+        if isinstance(failure, ConnectionLostError):
+            return ConnectionLostError(f"{failure}\n{UNKNOWN_OUTCOME}")
+        return failure
 
     def connect(self, timeout_s: float) -> socket:
         """A new connection with this timeout. Raises NoServerError if no server listens."""
@@ -217,7 +220,8 @@ class Client:
         except TimeoutError as error:
             raise self.failure(error, timeout_s) from error
         except OSError as error:
-            raise (NoAccessError if isinstance(error, PermissionError) else NoServerError)(
+            error_type = NoAccessError if isinstance(error, PermissionError) else NoServerError
+            raise error_type(
                 server_socket.socket_fault(str(self.path), error, os.environ)
                 or f"cannot reach the server at {self.path} ({error.strerror or error}): "
                 "if you have an installation, run this command in its folder. For a server of your own, "
@@ -246,7 +250,7 @@ class Client:
         return connection.recv
 
     def decode(self, status: int, text: bytes) -> Any:
-        """Parse the body of a response. Raises Refusal for an error status."""
+        """Parse the body of a response. Raises ServerRefusalError for an error status."""
         try:
             answer = json.loads(text)
         except ValueError as error:

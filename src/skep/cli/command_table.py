@@ -34,13 +34,13 @@ CONNECTION = (
 
 
 WAIT_S = 600.0
-"""Matches the time that a new member has to become healthy (semantics.md N27)."""
+"""The default timeout of a wait. It matches the time that a new member has to become healthy (semantics.md N27)."""
 
 PLAN_FAILED = 255
-"""1 means that there are changes."""
+"""The exit code of a plan that has failed. 1 means that there are changes."""
 
 EXEC_FAILED = 125
-"""As in `docker run`. Lower codes belong to the command."""
+"""The exit code when skep itself fails, as in `docker run`. Lower codes belong to the user's command."""
 
 
 def _output_option(*forms: str) -> click.Parameter:
@@ -257,9 +257,9 @@ DEPLOY = (
 )
 
 
-def _days(lasts: int) -> click.Parameter:
+def _days(default: int) -> click.Parameter:
     return option(
-        "days", "--days", metavar="N", convert=days, default=lasts, help=f"Validity in days. [default: {lasts}]"
+        "days", "--days", metavar="N", convert=days, default=default, help=f"Validity in days. [default: {default}]"
     )
 
 
@@ -276,10 +276,10 @@ CHECK = option(
 )
 
 
-def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ...]:
+def _resource_commands(kind: str, metavar: str, removal: str) -> tuple[Command, ...]:
     """The commands that groups and workloads share. `removal` names the delete command."""
-    name = argument("name", metavar=named, completes=kind)
-    dissolve = [DISSOLVE] * (kind == "group")
+    name = argument("name", metavar=metavar, completes=kind)
+    dissolve = [DISSOLVE] if kind == "group" else []
     rows = (
         ("ls", "ls", (OUTPUT_WIDE,)),
         ("describe", "describe", (name, OUTPUT)),
@@ -293,12 +293,17 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
         ("free", "free", (name, WHY, *WAITS, OUTPUT)),
         (removal, "delete", (name, CASCADE, *dissolve, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
-    return tuple(Command(f"{kind} {one}", f"objects:{does}", has, fixed={"kind": kind}) for one, does, has in rows)
+    return tuple(
+        Command(f"{kind} {verb}", f"objects:{function}", parameters, fixed={"kind": kind})
+        for verb, function, parameters in rows
+    )
 
 
 def _lifecycle_commands(kind: str, *arguments: click.Parameter) -> tuple[Command, ...]:
-    has = (*arguments, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
-    return tuple(Command(f"{kind} {verb}", f"lifecycle:{verb}_{kind}", has) for verb in ("restart", "stop", "start"))
+    parameters = (*arguments, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
+    return tuple(
+        Command(f"{kind} {verb}", f"lifecycle:{verb}_{kind}", parameters) for verb in ("restart", "stop", "start")
+    )
 
 
 def _stack_commands() -> tuple[Command, ...]:
@@ -398,7 +403,8 @@ def _node_option(text: str) -> click.Parameter:
 
 
 def _stack_transfer_commands() -> tuple[Command, ...]:
-    to, source = (_repository_option(flag, default="that of the stack's policy") for flag in ("--to", "--from"))
+    to = _repository_option("--to", default="that of the stack's policy")
+    source = _repository_option("--from", default="that of the stack's policy")
     at = _at_option("set")
     spare = _node_option("Restore the volumes here that have no working node.")
     awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
@@ -411,7 +417,7 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
-    return tuple(Command(f"stack {verb}", f"sets:{verb}", [STACK, *has]) for verb, has in rows.items())
+    return tuple(Command(f"stack {verb}", f"sets:{verb}", [STACK, *parameters]) for verb, parameters in rows.items())
 
 
 def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:

@@ -17,7 +17,7 @@ ASK_S = 0.5
 """Timeout for completing names. It is short because the user is waiting at the prompt."""
 
 REPLICAS_ASK_S = 2.0
-"""The server may take a second to refresh a workload's replicas."""
+"""Timeout for completing replicas. The server may take a second to refresh those of a workload."""
 
 
 def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
@@ -36,8 +36,10 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
                 names = [plain(short_id(view["id"])) for view in found["sets"]]
             elif kind == "snapshot":
                 names = _snapshot_ids(client, values.get("name") or "", values.get("cluster") or "")
+            elif kind == "replica":
+                names = _replica_names(client, begun)
             else:
-                names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
+                names = _names(client, kind)
         return sorted(name for name in names if name.startswith(begun))
     except SkepError:
         return []
@@ -51,18 +53,18 @@ def _secret_names(path: str | None, begun: str) -> list[str]:
 
 def _names(client: Client, kind: str) -> list[str]:
     if kind in ("node", "volume"):
-        return [plain(one["name"]) for one in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
+        return [plain(entry["name"]) for entry in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
     if kind == "repository":
-        return [*{plain(one.get("repository", "")) for one in client.get("/v1/volumes", ASK_S)["volumes"]} - {""}]
+        return [*{plain(entry.get("repository", "")) for entry in client.get("/v1/volumes", ASK_S)["volumes"]} - {""}]
     if kind == "key":
         return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
     return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
 
 
 def _snapshot_ids(client: Client, volume: str, cluster: str) -> list[str]:
-    """The last backup. Reading the repository would take too long."""
+    """The ID of the volume's last backup. Reading the whole repository would take too long."""
     found = client.get(volume_path(volume, f"history?stored=true&cluster={quoted(cluster)}"), ASK_S)
-    return [plain(short_id(one["id"])) for one in found["snapshots"]]
+    return [plain(short_id(snapshot["id"])) for snapshot in found["snapshots"]]
 
 
 def _replica_names(client: Client, begun: str) -> list[str]:
@@ -77,3 +79,4 @@ def _replica_names(client: Client, begun: str) -> list[str]:
 
 
 COMPLETES = "_SKEP_COMPLETE"
+"""The variable with which a shell asks Click for completions."""

@@ -13,7 +13,7 @@ from skep.cli.volume_tables import volume_lines
 
 def failure_output(client: Client, view: View) -> list[str]:
     """The last lines of a workload's failed container. A healthy workload costs no second request."""
-    is_rolled_back = any(one["type"] == "RolledBack" and one["status"] for one in view["conditions"])
+    is_rolled_back = any(condition["type"] == "RolledBack" and condition["status"] for condition in view["conditions"])
     has_errors = is_rolled_back or any(member["lastError"] for member in view["members"])
     if view["kind"] != "workload" or (view["converged"] and not has_errors):
         return []
@@ -49,23 +49,31 @@ def fetch_advice(client: Client, view: View) -> str:
 
 def advice_for(view: View, problems: Sequence[View]) -> str:
     """The advice for the object's most urgent problem, or else for a problem elsewhere that explains its state."""
-    advised = [one for one in problems if one["advice"] or one["attention"] == "needs-you"]
-    own = [one for one in advised if (one["kind"], one["subject"]) == (view["kind"], view["name"])]
-    causes = [one for one in advised if one not in own and _explains(one, view)]
-    for problem in sorted(own + causes, key=lambda one: one["attention"] == "on-purpose"):
+    advised = [candidate for candidate in problems if candidate["advice"] or candidate["attention"] == "needs-you"]
+    own = [
+        candidate for candidate in advised if (candidate["kind"], candidate["subject"]) == (view["kind"], view["name"])
+    ]
+    causes = [candidate for candidate in advised if candidate not in own and _explains(candidate, view)]
+    for problem in sorted(own + causes, key=lambda candidate: candidate["attention"] == "on-purpose"):
         is_useful = problem["command"] not in ("", f"skep {view['kind']} describe {view['name']}")
-        if text := " ".join(filter(None, (problem["advice"], f"Command: `{problem['command']}`" * is_useful))):
+        command = f"Command: `{problem['command']}`" if is_useful else ""
+        if text := " ".join(filter(None, (problem["advice"], command))):
             return text if problem in own else f"{problem['kind']}/{problem['name']}: {problem['cause']}. {text}"
     return ""
 
 
 def _explains(problem: View, view: View) -> bool:
-    """The server reports each cause once: at the cluster, node, stack or service that has it."""
+    """Whether a problem of another object explains this object's state.
+
+    The server reports each cause once: at the cluster, node, stack or service that has it.
+    """
     if problem["kind"] == "cluster":
         return bool(problem["subject"] == view["cluster"])
     if view["kind"] == "group":
         is_node = problem["kind"] == "node" and problem["cluster"] == view["cluster"]
-        return is_node and any(problem["name"] in (one["node"], one["slot"], one["id"]) for one in view["members"])
+        return is_node and any(
+            problem["name"] in (member["node"], member["slot"], member["id"]) for member in view["members"]
+        )
     if view["kind"] == "stack":
-        return any(one["id"] in problem["services"] for one in view["members"])
+        return any(member["id"] in problem["services"] for member in view["members"])
     return view["name"] in problem["services"] or problem["id"] == f"stack/{view.get('stack')}"

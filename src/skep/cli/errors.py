@@ -8,11 +8,11 @@ from skep.model.errors import SkepError, leaves
 
 
 class CommandError(SkepError):
-    """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
+    """An error for the user. It is printed to stderr as `skep: …`, and exits 1 unless the command says otherwise."""
 
     def show(self) -> None:
         """Print the message without control characters."""
-        text = "".join(one if one.isprintable() or one == "\n" else " " for one in str(self))
+        text = "".join(char if char.isprintable() or char == "\n" else " " for char in str(self))
         sys.stderr.write(f"skep: {text}\n")
 
 
@@ -58,4 +58,4 @@ def unreachable(server: object, why: object) -> str:
 def texts_of(error: BaseException) -> list[str] | None:
     """The messages of a SkepError or a group of them, otherwise None."""
     errors = leaves(error)
-    return [str(one) for one in errors] if all(isinstance(one, SkepError) for one in errors) else None
+    return [str(leaf) for leaf in errors] if all(isinstance(leaf, SkepError) for leaf in errors) else None

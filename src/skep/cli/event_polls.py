@@ -16,7 +16,7 @@ LISTEN_S = 25.0
 RETRY_S = 0.3
 
 REMEMBERED = 1000
-"""The latest events, which are compared with those of the next leader."""
+"""How many of the latest events are kept, to be compared with those of the next leader."""
 
 
 def poll_events(
@@ -29,34 +29,36 @@ def poll_events(
     """
     seen: deque[tuple[int, float]] = deque(maxlen=REMEMBERED)
     after = since
-    rereads = True
+    must_reread = True
     failed_s = None
     has_started = False
     while True:
         source = client.source
         began_s = time.monotonic()
         try:
-            if rereads:
+            if must_reread:
                 after = min(seen)[0] - 1 if seen else since
-            found = client.get(f"{path_after(after)}&wait_s={0 if rereads else LISTEN_S:g}", LISTEN_S + 10)
-            if not rereads and client.source != source:
-                rereads = True
+            found = client.get(f"{path_after(after)}&wait_s={0 if must_reread else LISTEN_S:g}", LISTEN_S + 10)
+            if not must_reread and client.source != source:
+                must_reread = True
                 continue
-            known = set(seen) if rereads else ()
+            known = set(seen) if must_reread else ()
             new = [event for event in found if (event["seq"], event["atSeconds"]) not in known]
             selected = select(new) if new else []
         except CommandError as error:
             failed_s = failed_s or time.monotonic()
+            # A server that has never responded is not waited for.
             is_absent = isinstance(error, NoServerError) and not has_started
             if is_absent or not is_outage(error) or time.monotonic() - failed_s >= OUTAGE_S_MAX:
                 raise
-            rereads = True
+            must_reread = True
             time.sleep(RETRY_S)
             continue
         seen.extend((event["seq"], event["atSeconds"]) for event in new)
-        is_cut_short = not found and not rereads and time.monotonic() - began_s < LISTEN_S
-        after = found[-1]["seq"] if found else after
-        rereads = is_cut_short
+        is_cut_short = not found and not must_reread and time.monotonic() - began_s < LISTEN_S
+        if found:
+            after = found[-1]["seq"]
+        must_reread = is_cut_short
         failed_s = None
         has_started = True
         if is_cut_short:

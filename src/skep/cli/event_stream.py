@@ -10,7 +10,7 @@ from skep.cli.client import Client, stale_age_s
 from skep.system.blocking_http import ResponseError, Stream
 
 SILENCE_S = 60.0
-"""The server sends a heartbeat every 15 s, so a longer silence means that it hangs."""
+"""The longest silence of a stream. The server sends a heartbeat every 15 s, so a longer one means that it hangs."""
 
 
 class EventStream:
@@ -81,4 +81,5 @@ def split_events(lines: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
             fields = {}
         elif (colon := line.find(b":")) >= 0:
             # A snapshot has megabytes, and other threads wait during each copy. A slice needs only one.
-            fields[line[:colon]] = line[colon + 1 + line.startswith(b" ", colon + 1) : -1]
+            start = colon + 2 if line.startswith(b" ", colon + 1) else colon + 1
+            fields[line[:colon]] = line[start:-1]

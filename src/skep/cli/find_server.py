@@ -50,18 +50,23 @@ def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.envi
 
     If no flag or variable names a target, an installation around the working directory does.
     """
-    servers, socket, folder = (options.get(name) for name in ("server", "socket", "state_dir"))
+    servers = options.get("server")
+    socket = options.get("socket")
+    folder = options.get("state_dir")
     if servers is not None and (socket or folder):
         raise CommandError(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
     if servers is None and not socket and not folder:
         servers = environ.get("SKEP_SERVER") or None
     if servers is None:
         is_named = socket is not None or folder is not None or any(map(environ.get, LOCAL_VARIABLES))
-        return (None if is_named else _servers_of_folder()) or Client(socket_path(socket, folder, environ))
+        if not is_named and (installed := _servers_of_folder()):
+            return installed
+        return Client(socket_path(socket, folder, environ))
     return named_servers(servers, options.get("cert_path") or environ.get("SKEP_CERT_PATH", ""))
 
 
 def _servers_of_folder() -> Client | None:
+    """The client for the managers of the installation around the working directory. None outside one."""
     try:
         if (found := find_marker(Path())) is None:
             return None
@@ -70,11 +75,12 @@ def _servers_of_folder() -> Client | None:
         logins = Folder(*found).manager_logins()
     except SkepError as error:
         raise CommandError(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
-    advice = f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
-    if not found[1].swarm_id:
-        advice = f"{found[0]} has not been installed yet: run `skep install`."
+    path, marker = found
+    advice = f"The managers come from {path}. `skep install` starts or repairs their servers."
+    if not marker.swarm_id:
+        advice = f"{path} has not been installed yet: run `skep install`."
     client = installed_servers(logins, advice)
-    client.installation = found[1].name
+    client.installation = marker.name
     return client
 
 

@@ -64,7 +64,7 @@ def key_named(views: Iterable[View], name: str) -> str:
 
 
 def validate_key(text: str) -> str:
-    """Return a valid KIND/NAME unchanged, or raise Failure."""
+    """Return a valid KIND/NAME unchanged, or raise CommandError."""
     kind, _, name = text.partition("/")
     if kind not in {"group", "workload", "stack"} or not name:
         raise CommandError(f"{text} is not a valid key: use group/ID, workload/NAME or stack/NAME")

@@ -14,12 +14,14 @@ from skep.cli.values import parse_time_ns
 LAST_LINES = 10
 LAST_LINE_WIDTH = 500
 LAST_LINES_TIMEOUT_S = 3.0
-"""The output only adds to a report, so an unreachable node must not hold that report up."""
+"""The time for reading the output. It only adds to a report, so an unreachable node must not hold that up."""
 
 
 def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str]:
-    """A paragraph with the last lines of the container that failed last. Empty if it has written none since that Unix
-    time, or if the workload is gone."""
+    """A paragraph with the last lines of the container that failed last.
+
+    Empty if it has written none since the Unix time `since_s`, or if the workload is gone.
+    """
     path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
     try:
         events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))

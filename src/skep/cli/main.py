@@ -56,12 +56,13 @@ def _run(arguments: list[str]) -> int:
     except Exception as error:  # last resort
         if os.environ.get("SKEP_DEBUG"):
             raise
-        causes = "; ".join(f"{type(one).__name__}: {one}" for one in leaves(error))
+        causes = "; ".join(f"{type(cause).__name__}: {cause}" for cause in leaves(error))
         sys.stderr.write(f"skep: internal error: {causes}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
 
 
 def _misplaced_server(context: click.Context) -> click.UsageError:
+    """The error for --server before the command, or on a command that works only on this host."""
     is_early = isinstance(context.command, click.Group)
     advice = "Put it after the command." if is_early else f"It works only on this host. {RUN_THERE}"
     return click.UsageError(f"`{context.command_path}` has no --server. {advice}", context)
@@ -71,7 +72,8 @@ def _parse_and_run(arguments: list[str]) -> int:
     try:
         if COMPLETES in os.environ:
             printing(lambda: parser.complete(arguments))
-        return run(*printing(lambda: parser.read(arguments)))
+        command, values = printing(lambda: parser.read(arguments))
+        return run(command, values)
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:
@@ -88,11 +90,12 @@ def _parse_and_run(arguments: list[str]) -> int:
 
 def run(command: Command, values: dict[str, Any]) -> int:
     """Run the command, flush its output and return its exit code."""
-    code = _code(command, lambda: _call(command, values))
-    return _code(command, flush) or code
+    code = _exit_code_of(command, lambda: _call(command, values))
+    return _exit_code_of(command, flush) or code
 
 
-def _code(command: Command, act: Callable[[], int | None]) -> int:
+def _exit_code_of(command: Command, act: Callable[[], int | None]) -> int:
+    """Call `act`, and return its exit code. Errors for the user are printed, and any other is raised."""
     try:
         return act() or 0
     except Exception as error:
@@ -103,10 +106,11 @@ def _code(command: Command, act: Callable[[], int | None]) -> int:
 
 
 def _call(command: Command, values: dict[str, Any]) -> int | None:
+    """Call the command's function, with a client if its row asks for one."""
     if not command.client:
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
-    options = {one.name: values.pop(one.name) for one in CONNECTION}
+    options = {option.name: values.pop(option.name) for option in CONNECTION}
     if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
     with closing(find_client(options)) as client:
@@ -114,15 +118,21 @@ def _call(command: Command, values: dict[str, Any]) -> int | None:
 
 
 def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:
-    """A user whose other commands go through ssh would take this host's state for the server's."""
+    """Refuse a command on this host's state while SKEP_SERVER names a server behind ssh.
+
+    A user whose other commands go through ssh would take this host's state for the server's. In an installation's
+    folder, the command only gets a note.
+    """
     uses_state = command.settings and command.name not in STARTS_A_SERVER
-    if uses_state and "ssh://" in os.environ.get("SKEP_SERVER", "") and not values.get("state_dir"):
+    if not uses_state or values.get("state_dir"):
+        return
+    if "ssh://" in os.environ.get("SKEP_SERVER", ""):
         raise CommandError(
             f"`skep {command.name}` works only on this host, but SKEP_SERVER names a server behind ssh. "
             f"{RUN_THERE} For this host, pass --state-dir or unset SKEP_SERVER."
         )
     with suppress(SkepError):
-        if uses_state and not values.get("state_dir") and (found := find_marker(Path())):
+        if found := find_marker(Path()):
             CommandError(
                 f"note: `skep {command.name}` works on this computer, not on the installation {found[1].name}"
             ).show()

@@ -55,7 +55,7 @@ PROSE_COLUMNS = frozenset({"DETAIL", "MESSAGE", "NEXT", "ERROR"})
 """Prose columns, which may be truncated. Names and IDs stay whole so that users can copy them."""
 
 SOON_S = 120.0
-"""Shorter delays are shown in seconds."""
+"""Delays below this are shown in seconds, and longer ones in minutes."""
 
 ISO_CHARACTERS = len("2026-11-22T06:30:18Z")
 
@@ -75,6 +75,7 @@ class Table:
     rows: tuple[tuple[str, ...], ...]
 
     def lines(self, width: int | None = None, colour: bool = False) -> list[str]:
+        """The header and the aligned rows. With `width`, prose columns are truncated to fit."""
         texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]
         widths = self._widths(texts, width)
         state = self.columns.index("STATE") if colour and "STATE" in self.columns else -1
@@ -83,34 +84,31 @@ class Table:
     def folded(self, width: int, colour: bool = False) -> list[str]:
         """Like `lines`, but prose that does not fit moves below its row instead of being truncated."""
         texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]
-        free = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
-        if not free or sum(self._widths(texts, None)) + 2 * (len(self.columns) - 1) <= width:
+        prose = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
+        if not prose or sum(self._widths(texts, None)) + 2 * (len(self.columns) - 1) <= width:
             return self.lines(colour=colour)
-        kept = [index for index in range(len(self.columns)) if index not in free]
+        kept = [index for index in range(len(self.columns)) if index not in prose]
         narrow = Table(_cells(self.columns, kept), tuple(_cells(row, kept) for row in self.rows))
         header, *lines = narrow.lines(colour=colour)
-        return [
-            header,
-            *(
-                line
-                for told, row in zip(lines, self.rows, strict=True)
-                for line in (told, *self._below(row, free, width))
-            ),
-        ]
+        folded = [header]
+        for line, row in zip(lines, self.rows, strict=True):
+            folded += [line, *self._below(row, prose, width)]
+        return folded
 
-    def _below(self, row: Sequence[str], free: Sequence[int], width: int) -> list[str]:
-        labels = {index: f"{self.columns[index].lower()}: " if len(free) > 1 else "" for index in free}
-        return [line for index in free if (text := plain(row[index])) for line in wrapped(labels[index] + text, width)]
+    def _below(self, row: Sequence[str], prose: Sequence[int], width: int) -> list[str]:
+        labels = {index: f"{self.columns[index].lower()}: " if len(prose) > 1 else "" for index in prose}
+        return [line for index in prose if (text := plain(row[index])) for line in wrapped(labels[index] + text, width)]
 
     def _widths(self, texts: Sequence[Sequence[str]], width: int | None) -> list[int]:
+        """The width of each column. The widest prose column shrinks until the table fits `width`."""
         widths = [max(cells(row[index]) for row in texts) for index in range(len(self.columns))]
-        free = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
-        while width is not None and free:
+        prose = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
+        while width is not None and prose:
             excess = sum(widths) + 2 * (len(widths) - 1) - width
-            widest = max(free, key=lambda index: widths[index])
+            widest = max(prose, key=lambda index: widths[index])
             if excess <= 0 or widths[widest] <= PROSE_WIDTH_MIN:
                 break
-            others = max((widths[index] for index in free if index != widest), default=0)
+            others = max((widths[index] for index in prose if index != widest), default=0)
             widths[widest] = max(widths[widest] - excess, min(others, widths[widest] - 1), PROSE_WIDTH_MIN)
         return widths
 
@@ -132,6 +130,7 @@ def wrapped(text: str, width: int) -> list[str]:
 
 
 def _line(row: Sequence[str], widths: Sequence[int], state: int) -> str:
+    """One aligned row. The cell at index `state` is coloured, and -1 colours none."""
     shown = []
     for index, (text, width) in enumerate(zip(row, widths, strict=True)):
         fitted = cut(text, width)
@@ -148,7 +147,7 @@ def cells(text: str) -> int:
     """Display width in terminal columns."""
     if text.isascii():
         return len(text)
-    return sum(0 if combining(one) else 2 if east_asian_width(one) in "WF" else 1 for one in text)
+    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text if not combining(char))
 
 
 def cut(text: str, width: int) -> str:
@@ -194,8 +193,10 @@ def is_utf8() -> bool:
 
 def emit(data: Any, form: str, text: Callable[[], Sequence[str]]) -> None:
     """Print `data` as JSON or YAML, or the lines of `text` for a table."""
-    if form in {"json", "yaml"}:
-        say(*(json_lines(data, ascii_only=not is_utf8()) if form == "json" else yaml_lines(data)))
+    if form == "json":
+        say(*json_lines(data, ascii_only=not is_utf8()))
+    elif form == "yaml":
+        say(*yaml_lines(data))
     else:
         say(*text())
 
@@ -248,8 +249,10 @@ def localised(text: str) -> str:
 
 
 def moment(seconds: float) -> str:
-    """Local time as `2026-01-02 15:04:05+01:00`, or with `Z` in UTC. No space comes before the zone, so that scripts
-    find the later columns of a table where they were."""
+    """Format as local time: `2026-01-02 15:04:05+01:00`, or with `Z` in UTC.
+
+    No space comes before the zone, so that scripts find the later columns of a table where they were.
+    """
     text = time.strftime("%Y-%m-%d %H:%M:%S%z", time.localtime(seconds))
     return f"{text[:-2]}:{text[-2:]}".replace("+00:00", "Z")
 
@@ -298,20 +301,21 @@ def printable_json(line: str, *, ascii_only: bool = False) -> str:
     """
     if line.isprintable() and (line.isascii() or not ascii_only):
         return line
-    return "".join(one if one.isprintable() and (one <= "~" or not ascii_only) else _units(one) for one in line)
+    return "".join(char if char.isprintable() and (char <= "~" or not ascii_only) else _units(char) for char in line)
 
 
-def _units(one: str) -> str:
-    raw = one.encode("utf-16-be", "surrogatepass").hex()
+def _units(char: str) -> str:
+    """A character as JSON's escapes of its UTF-16 code units."""
+    raw = char.encode("utf-16-be", "surrogatepass").hex()
     return "".join(f"\\u{raw[at : at + 4]}" for at in range(0, len(raw), 4))
 
 
 def yaml_lines(value: Any) -> list[str]:
     """The value as lines of block-style YAML. Ambiguous strings are quoted."""
     if isinstance(value, dict) and value:
-        return [line for key, one in value.items() for line in _yaml_entry(_yaml_text(key), one)]
+        return [line for key, item in value.items() for line in _yaml_entry(_yaml_text(key), item)]
     if isinstance(value, list | tuple) and value:
-        return [line for one in value for line in _hanging_indent("- ", yaml_lines(one))]
+        return [line for item in value for line in _hanging_indent("- ", yaml_lines(item))]
     if isinstance(value, str):
         return [_yaml_text(value)]
     return [_yaml_float(value) if isinstance(value, float) else json.dumps(value)]
@@ -323,7 +327,9 @@ def _yaml_entry(key: str, value: Any) -> list[str]:
         return [f"? {key}", *_hanging_indent(": ", lines)]
     if isinstance(value, dict) and value:
         return [f"{key}:", *(f"  {line}" for line in lines)]
-    return [f"{key}:", *lines] if isinstance(value, list | tuple) and value else [f"{key}: {lines[0]}"]
+    if isinstance(value, list | tuple) and value:
+        return [f"{key}:", *lines]
+    return [f"{key}: {lines[0]}"]
 
 
 def _hanging_indent(head: str, lines: Sequence[str]) -> list[str]:
@@ -331,7 +337,7 @@ def _hanging_indent(head: str, lines: Sequence[str]) -> list[str]:
 
 
 def _yaml_float(value: float) -> str:
-    """YAML 1.1 needs a decimal point: it reads 1e-05 as a string."""
+    """A float in YAML. YAML 1.1 needs a decimal point: it reads 1e-05 as a string."""
     text = repr(value)
     pointed = text if "." in text else text.replace("e", ".0e")
     return {"nan": ".nan", "inf": ".inf", "-inf": "-.inf"}.get(text) or pointed
@@ -342,7 +348,7 @@ def _yaml_text(text: str) -> str:
     return text if is_plain and text.lower() not in WORDS else f'"{"".join(map(_yaml_character, text))}"'
 
 
-def _yaml_character(one: str) -> str:
-    if one in ESCAPES or one.isprintable():
-        return ESCAPES.get(one, one)
-    return f"\\U{ord(one):08x}"
+def _yaml_character(char: str) -> str:
+    if char in ESCAPES or char.isprintable():
+        return ESCAPES.get(char, char)
+    return f"\\U{ord(char):08x}"

@@ -15,10 +15,13 @@ Convert = Callable[[str], Any]
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command's name, its function (`module:name` in `commands/`) and that function's parameters.
+    """One row of the command table: a name, its function (`module:name` in `commands/`) and its parameters.
 
-    fixed: extra keyword arguments. client: the function also gets a Client. settings: accepts the server's flags.
-    failure_code: replaces exit codes 1 and 2 for errors. passes_on: the keyword that receives the words after `--`.
+    fixed: extra keyword arguments.
+    client: the function also gets a Client.
+    settings: the command accepts the server's flags.
+    failure_code: replaces exit codes 1 and 2 for errors.
+    passes_on: the keyword that receives the words after `--`.
     runs_command: those words may also start at the second argument, without `--`, as in `docker exec`.
     """
 
@@ -61,7 +64,8 @@ def option(
 
     many: collects a tuple. completes: the kind of names for shell completion, such as workload or file.
     """
-    more |= {"default": choices[0], "show_default": True} if choices else {}
+    if choices:
+        more |= {"default": choices[0], "show_default": True}
     kind = click.Choice(choices) if choices else _Type(convert)
     return click.Option([*flags, name], type=kind, multiple=many, shell_complete=_offer(completes), **more)
 
@@ -111,6 +115,7 @@ class _Type(click.ParamType[Any]):
 
 
 def _offer(kind: str) -> Any:
+    """Click's completion callback for this kind of names. None if `kind` is empty."""
     if kind == "file":
         return click.Path().shell_complete
     return (lambda context, _, begun: offered(kind, begun, context.params)) if kind else None

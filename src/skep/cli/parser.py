@@ -13,6 +13,7 @@ HELP_WORDS = {
     "workload": {"name": "web", "members": "replicas", "kept": ""},
     "stack": {"name": "shop", "members": "services", "kept": ""},
 }
+"""The values of the placeholders in the help of the commands that several kinds share."""
 
 _DRAIN = "To move all replicas off a node and keep new ones away, run `skep drain NODE`."
 _ACTIVATE = "To let a node take replicas again, run `skep activate NODE`."
@@ -93,7 +94,9 @@ class TableCommand(click.Command):
             help=_help(row),
         )
         self._passed: dict[str, Any] = {}
-        self._options = {flag: one for one in self.params if isinstance(one, click.Option) for flag in one.opts}
+        self._options = {
+            flag: option for option in self.params if isinstance(option, click.Option) for flag in option.opts
+        }
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         if not self.row.settings:
@@ -149,14 +152,15 @@ class TableCommand(click.Command):
             elif not option.is_flag:
                 rewritten += [flag, value]
             elif value.lower() in {"false", "f", "0"}:
-                rewritten += ["--wait"] if option.name == "detach" else []
+                if option.name == "detach":
+                    rewritten.append("--wait")
             else:
                 rewritten.append(flag if value.lower() in {"true", "t", "1"} else word)
         return rewritten
 
     def _awaits_value(self, word: str) -> bool:
         """Whether the next word is this option's value, as after `--user`, `-u` or `-itu`."""
-        switches = "".join(flag[1] for flag, one in self._options.items() if one.is_flag and len(flag) == 2)
+        switches = "".join(flag[1] for flag, option in self._options.items() if option.is_flag and len(flag) == 2)
         flag = word[:1] + word[1:].lstrip(switches)
         return flag in self._options and not self._options[flag].is_flag
 

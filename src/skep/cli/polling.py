@@ -13,7 +13,7 @@ from skep.cli.output import plain
 T = TypeVar("T")
 
 POLL_S = 0.3
-"""Short enough to look live. Each poll refreshes observations older than a second."""
+"""The pause between polls, short enough to look live. Each poll refreshes observations older than a second."""
 
 
 def poll(
@@ -34,25 +34,29 @@ def poll(
     `extra_s` postpones the deadline.
     """
     give_up_s = math.inf
-    told = ""
+    last_cause = ""
     while True:
         try:
             result = _current(client, read)
         except CommandError as error:
+            # A stale response shows that a server runs, so only the deadline ends the wait for a leader.
             give_up_s = math.inf if isinstance(error, StaleAnswerError) else min(give_up_s, time.monotonic() + outage_s)
             if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s + extra_s()):
                 if not advice or (isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND):
                     raise
                 raise wait_ended(error, advice) from error
-            if (cause := _outage_text(client, error)) != told:
-                say(told := cause)
+            cause = _outage_text(client, error)
+            if cause != last_cause:
+                last_cause = cause
+                say(cause)
             time.sleep(POLL_S)
             continue
         yield result
-        if (left_s := deadline_s + extra_s() - time.monotonic()) <= 0:
+        left_s = deadline_s + extra_s() - time.monotonic()
+        if left_s <= 0:
             return
         give_up_s = math.inf
-        told = ""
+        last_cause = ""
         time.sleep(min(pause_s(), left_s))
 
 
@@ -67,6 +71,7 @@ def reject_stale(text: str) -> None:
 
 
 def _current(client: Client, read: Callable[[], T]) -> T:
+    """Call `read`, and raise StaleAnswerError if it gets a stale response."""
     on_stale = client.on_stale
     client.on_stale = reject_stale
     try:
@@ -76,7 +81,7 @@ def _current(client: Client, read: Callable[[], T]) -> T:
 
 
 def _outage_text(client: Client, error: CommandError) -> str:
-    """It has no age, so that it is printed once."""
+    """The progress line for an outage. It names no age, so it stays the same and is printed once."""
     if isinstance(error, StaleAnswerError):
         return f"{client.stale_cause}: waiting for a leader"
     if isinstance(error, ServerRefusalError):

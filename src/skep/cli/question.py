@@ -12,7 +12,7 @@ def can_ask(form: str) -> bool:
 
 
 def ask(otherwise: str = "nothing was changed") -> None:
-    """Raises CommandError unless the user agrees."""
+    """Ask whether to go ahead. Raises CommandError with the text `otherwise` unless the user agrees."""
     flush()
     print("Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
     if sys.stdin.buffer.readline().strip().lower() not in (b"y", b"yes"):

@@ -33,9 +33,11 @@ GREETING = b"skep-relay "
 """Begins the relay's first line, which ends with the login's user ID. Earlier lines are from the login shell."""
 
 LOADER = "import sys; exec(eval(sys.stdin.buffer.readline()))"
+"""The program that ssh starts. It reads the relay's source as one line from stdin, and runs it."""
 AGAIN = b"skep-relay-again\n"
 """Asks for the program once more, for a loader under sudo. As an argument, it would fill sudo's log."""
 
+# The kinds of frames. TAKEN acknowledges one DATA chunk, and REFUSED answers an OPEN that has failed.
 OPEN, DATA, TAKEN, CLOSE, REFUSED = range(5)
 _HEAD = struct.Struct("!BII")  # kind, channel, length
 
@@ -58,7 +60,7 @@ class Relay:
         self._has_ended = False
 
     def send(self, kind: int, number: int, data: bytes = b"") -> None:
-        """Does nothing once the session has ended."""
+        """Write one frame. Does nothing once the session has ended."""
         with self._sending, suppress(OSError, ValueError):
             self._sink.write(_HEAD.pack(kind, number, len(data)) + data)
             self._sink.flush()
@@ -149,11 +151,13 @@ def serve(named: str, as_root: bool) -> None:
     """
     uid = os.getuid()
     sudo_fault = ""
-    if sys.argv[1:]:
+    if sys.argv[1:]:  # the second start, under sudo
         uid = int(sys.argv[1])
         named = sys.argv[2]
-    elif uid and (for_root := named if as_root else _closed_socket(named)) is not None:
-        sudo_fault = _restart_as_root(for_root)
+    elif uid:
+        for_root = named if as_root else _closed_socket(named)
+        if for_root is not None:
+            sudo_fault = _restart_as_root(for_root)
     relay = Relay(sys.stdin.buffer, sys.stdout.buffer)
 
     def open_channel(_kind: int, number: int, _data: bytes) -> None:
@@ -169,7 +173,10 @@ def serve(named: str, as_root: bool) -> None:
 
 
 def _closed_socket(named: str) -> str | None:
-    """None if the user needs no sudo. Empty for the system's server, whose settings only root can read."""
+    """The socket to open under sudo, or None if the user needs no sudo.
+
+    Empty for the system's server, whose settings only root can read.
+    """
     with suppress(SettingsError):
         if is_closed(path := find_socket(named, None, os.environ)):
             return named if path == f"{SYSTEM_STATE_DIR}/{SOCKET_NAME}" else path
@@ -177,7 +184,7 @@ def _closed_socket(named: str) -> str | None:
 
 
 def _restart_as_root(named: str) -> str:
-    """Returns only if sudo refuses, with the end of a message."""
+    """Replace this process with a relay under sudo. Returns only if sudo refuses, with the end of a message."""
     python = ["sudo", "-n", sys.executable, "-ISc"]
     try:
         trial = subprocess.run([*python, "pass"], stdin=subprocess.DEVNULL, capture_output=True, check=False)
@@ -191,7 +198,7 @@ def _restart_as_root(named: str) -> str:
 
 
 def _open(named: str, uid: int, as_root: bool) -> socket.socket | tuple[str, bool]:
-    """A refusal has a text, and says whether waiting is useless."""
+    """Connect to the server's socket, or return a refusal: its text, and whether waiting is useless."""
     connection = socket.socket(socket.AF_UNIX)
     connection.settimeout(CONNECT_S)
     try:
@@ -204,7 +211,8 @@ def _open(named: str, uid: int, as_root: bool) -> socket.socket | tuple[str, boo
     except OSError as error:
         fact = f"no server listens on {path} ({error.strerror or error})"
         usual = f"{fact}: start it there, or add its socket's path to the address"
-        refusal = fact if as_root else socket_fault(path, error, os.environ) or usual, error.errno == errno.EACCES
+        text = fact if as_root else (socket_fault(path, error, os.environ) or usual)
+        refusal = text, error.errno == errno.EACCES
     else:
         connection.settimeout(None)
         return connection

@@ -13,32 +13,37 @@ def jobs(found: Sequence[Schedule]) -> Table:
     """A line for each scheduled workload."""
     rows = tuple(
         (
-            one["workload"],
-            one["schedule"],
-            one["timezone"],
-            str(one["active"]),
-            one["last"]["state"] if one["last"] else "",
-            moment(one["last"]["endedSeconds"]) if one["last"] else "",
-            _next_run(one),
+            schedule["workload"],
+            schedule["schedule"],
+            schedule["timezone"],
+            str(schedule["active"]),
+            schedule["last"]["state"] if schedule["last"] else "",
+            moment(schedule["last"]["endedSeconds"]) if schedule["last"] else "",
+            _next_run(schedule),
         )
-        for one in found
+        for schedule in found
     )
     return Table(("NAME", "SCHEDULE", "ZONE", "ACTIVE", "RESULT", "ENDED", "NEXT"), rows)
 
 
-def schedule_facts(one: Schedule | None) -> list[tuple[str, str]]:
+def schedule_facts(schedule: Schedule | None) -> list[tuple[str, str]]:
     """The names and values that `describe` shows."""
-    if one is None:
+    if schedule is None:
         return []
-    settings = f"{one['timezone']}, overlap {one['overlap']}, timeout {duration_text(one['timeoutSeconds'])}"
+    settings = (
+        f"{schedule['timezone']}, overlap {schedule['overlap']}, timeout {duration_text(schedule['timeoutSeconds'])}"
+    )
     result = "none"
-    if last := one["last"]:
-        result = f"{last['state']} at {moment(last['endedSeconds'])}" + f": {last['message']}" * bool(last["message"])
+    if last := schedule["last"]:
+        result = f"{last['state']} at {moment(last['endedSeconds'])}"
+        if last["message"]:
+            result += f": {last['message']}"
+    noun = "run" if schedule["active"] == 1 else "runs"
     return [
-        ("Schedule", f"{one['schedule']} ({settings})"),
-        ("Active", f"{one['active']} {'run' if one['active'] == 1 else 'runs'}" * bool(one["active"])),
+        ("Schedule", f"{schedule['schedule']} ({settings})"),
+        ("Active", f"{schedule['active']} {noun}" if schedule["active"] else ""),
         ("Last run", result),
-        ("Next run", _next_run(one)),
+        ("Next run", _next_run(schedule)),
     ]
 
 
@@ -49,5 +54,5 @@ def planned_run(change: Mapping[str, Any]) -> str:
     return f"next {what} {', then '.join(map(moment, times_s))}" if times_s[0] else ""
 
 
-def _next_run(one: Schedule) -> str:
-    return moment(one["nextSeconds"]) if one["nextSeconds"] else one["suspended"]
+def _next_run(schedule: Schedule) -> str:
+    return moment(schedule["nextSeconds"]) if schedule["nextSeconds"] else schedule["suspended"]

@@ -21,7 +21,7 @@ CONNECT_S = 10.0
 """The time for any server to respond."""
 
 SECOND_OPINION_S = 2.0
-"""The same, after one server has responded without current data."""
+"""The time for another server to respond, after one has responded without current data."""
 
 QUIET_S = 2.0
 """After this silence in a read, the client checks that the server is still alive."""
@@ -35,9 +35,11 @@ _ASKING = threading.Lock()
 
 
 class ServerList(Client):
-    """Stays with the server that responded last. `path` is that server's address.
+    """A client for several servers, which fails over from one to the next.
 
-    `advice` ends the error if no server can be reached.
+    It stays with the server that responded last, and `path` is that server's address. A read may be repeated on another
+    server. A change is sent again only if the response shows that it has reached no leader. `advice` ends the error if
+    no server can be reached.
     """
 
     def __init__(self, servers: Sequence[Client], cert_path: str = "", advice: str = "") -> None:
@@ -52,7 +54,7 @@ class ServerList(Client):
         return [ServerList([server], self._cert_path) for server in self._servers]
 
     def flags(self) -> list[str]:
-        names = (one.address() for one in self._in_order())
+        names = (server.address() for server in self._in_order())
         return ["--server", ",".join(names), *(["--cert-path", self._cert_path] if self._cert_path else [])]
 
     @property
@@ -94,7 +96,10 @@ class ServerList(Client):
         self.would_block = server.would_block
 
     def _in_order(self) -> list[Client]:
-        first = self._servers.index(self._current) + (self._current is self._frozen)
+        """The servers in the order of trying: the current one first, or last if it has frozen."""
+        first = self._servers.index(self._current)
+        if self._current is self._frozen:
+            first += 1
         return self._servers[first:] + self._servers[:first]
 
     def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
@@ -108,7 +113,7 @@ class ServerList(Client):
                 server, connection = self._connect(left, limit_s, errors, timeout_s)
             except CommandError:
                 break
-            left = [one for one in left if one is not server and one not in errors]
+            left = [other for other in left if other is not server and other not in errors]
             try:
                 receive = self._watched(connection, timeout_s, [server, *left]) if is_read else None
                 response = exchange(connection, request, receive)
@@ -120,27 +125,33 @@ class ServerList(Client):
                 continue
             finally:
                 connection.close()
-            if not (_age_s(response) >= 0 if is_read else _reached_no_leader(response)):
+            lacks_leader = _age_s(response) >= 0 if is_read else _reached_no_leader(response)
+            if not lacks_leader:
                 return response
         if not responses:
             raise self._unreachable(errors)
-        best = min(responses, key=lambda one: _age_s(responses[one]))
+        best = min(responses, key=lambda other: _age_s(responses[other]))
         self._use(best)
         return responses[best]
 
     def _connect(
         self, servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception], timeout_s: float
     ) -> tuple[Client, socket]:
+        """Connect to the first server that responds, and make it the current one.
+
+        If none does, the logins that may ask the user a question get another try.
+        """
         found = _first_to_respond(servers, limit_s, errors)
         if found is None and (asking := [server for server in servers if server.allow_prompts()]):
             with _ASKING:
                 found = _first_to_respond(asking, limit_s, errors)
         if found is None:
             raise self._unreachable(errors)
-        errors.pop(found[0], None)
-        self._use(found[0])
-        found[1].settimeout(timeout_s)
-        return found
+        responder, connection = found
+        errors.pop(responder, None)
+        self._use(responder)
+        connection.settimeout(timeout_s)
+        return responder, connection
 
     def _watched(self, connection: socket, timeout_s: float, servers: Sequence[Client]) -> Callable[[int], bytes]:
         """Receive from the first of the servers. Gives up early if it has frozen and another one responds."""
@@ -157,15 +168,16 @@ class ServerList(Client):
                     if time.monotonic() >= deadline_s:
                         raise
                 if found := _first_to_respond(servers, SECOND_OPINION_S + len(servers) * HEAD_START_S, {}):
-                    found[1].close()
-                    if found[0] is not servers[0]:
+                    responder, probe_connection = found
+                    probe_connection.close()
+                    if responder is not servers[0]:
                         self._frozen = servers[0]
                         raise ConnectionAbortedError("it stopped responding")
 
         return receive
 
     def _unreachable(self, errors: dict[Client, Exception]) -> CommandError:
-        reasons = [(one.path, _reason(errors[one])) for one in self._servers if one in errors]
+        reasons = [(server.path, _reason(errors[server])) for server in self._servers if server in errors]
         is_final = all(isinstance(error, UnusableError) for error in errors.values())
         kind = CommandError if is_final else NoServerError
         if len(self._servers) == 1:
@@ -176,7 +188,7 @@ class ServerList(Client):
 
 
 def _age_s(response: Response) -> float:
-    """Negative for current data, and infinite for none."""
+    """The age of a response's data: negative for current data, and infinite for none."""
     if response.status == 503:
         return math.inf
     age_s = stale_age_s(response.headers)
@@ -201,7 +213,10 @@ def _reason(error: Exception) -> str:
 def _first_to_respond(
     servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception]
 ) -> tuple[Client, socket] | None:
-    """A login that may prompt runs alone, so that questions neither mix nor vanish during the answer."""
+    """The first server to respond and its connection, or None. Adds the failures to `errors`.
+
+    A login that may prompt runs alone, so that questions neither mix nor vanish during the answer.
+    """
     for _, rivals in groupby(servers, lambda server: server.may_prompt and server):
         if found := _Race(limit_s).run(list(rivals), errors):
             return found
@@ -224,12 +239,12 @@ class _Race:
         deadlines_s = {server: time.monotonic() + self._limit_s + server.login_s for server in servers}
         head_start_s = min(HEAD_START_S, self._limit_s / len(servers))
         try:
-            while waiting or any(time.monotonic() < deadlines_s[one] for one in running):
+            while waiting or any(time.monotonic() < deadlines_s[rival] for rival in running):
                 if waiting:
                     running.add(waiting[0])
                     threading.Thread(target=self._try, args=(waiting.pop(0),), daemon=True).start()
                 try:
-                    left_s = max(0.0, *(deadlines_s[one] - time.monotonic() for one in running))
+                    left_s = max(0.0, *(deadlines_s[rival] - time.monotonic() for rival in running))
                     server, result = self._results.get(timeout=head_start_s if waiting else left_s)
                 except Empty:
                     continue
@@ -258,11 +273,13 @@ class _Race:
         with self._lock:
             self._is_over = True
             while not self._results.empty():
-                if not isinstance(result := self._results.get()[1], Exception):
+                _, result = self._results.get()
+                if not isinstance(result, Exception):
                     result.close()
 
 
 def _probed(server: Client, timeout_s: float) -> socket:
+    """Open a connection, and check with `PROBE` that the server responds on it."""
     connection = server.open(timeout_s)
     try:
         response = exchange(connection, PROBE)

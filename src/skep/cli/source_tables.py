@@ -1,4 +1,7 @@
-"""Formats the status and the plans of the source. A commit's texts are untrusted, so all pass `plain`."""
+"""Formats the status and the plans of the source, the git branch from which an installation deploys.
+
+A commit's texts are untrusted, so all pass `plain`.
+"""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -13,7 +16,7 @@ _UNDER_WAY = ("pending", "waiting", "deploying", "removing")
 PATH = "/v1/source"
 
 PLAN_S = 600.0
-"""For a plan, the server fetches the branch, and asks the registries."""
+"""The timeout of a plan, for which the server fetches the branch and asks the registries."""
 
 
 def short(commit: str) -> str:
@@ -39,9 +42,10 @@ def summary(view: View) -> str:
 
 
 def progress_text(view: View) -> str:
-    """One line, which changes only when the work advances."""
-    busy = [f"{one['name']} is {state_text(one)}" for one in view["stacks"] if one["state"] in _UNDER_WAY]
-    return plain(f"{_position(view)}: {'; '.join(busy) if busy and view['state'] == 'syncing' else state_text(view)}")
+    """The progress of a sync as one line, which changes only when the work advances."""
+    busy = [f"{stack['name']} is {state_text(stack)}" for stack in view["stacks"] if stack["state"] in _UNDER_WAY]
+    progress = "; ".join(busy) if busy and view["state"] == "syncing" else state_text(view)
+    return plain(f"{_position(view)}: {progress}")
 
 
 def _position(view: View) -> str:
@@ -50,7 +54,7 @@ def _position(view: View) -> str:
 
 def stack_table(stacks: Sequence[View]) -> Table:
     """A line for each stack, with the commit that last changed it."""
-    rows = tuple((one["name"], one["state"], short(one["commit"]), one["detail"]) for one in stacks)
+    rows = tuple((stack["name"], stack["state"], short(stack["commit"]), stack["detail"]) for stack in stacks)
     return Table(("STACK", "STATE", "COMMIT", "DETAIL"), rows)
 
 
@@ -82,7 +86,8 @@ def plan_lines(plan: View) -> Iterator[str]:
     yield ""
     for stack in plan["stacks"]:
         yield plain(f"stack/{stack['name']}: {stack['action']}")
-        yield from details(stack["plan"]) if stack["plan"] else ()
+        if stack["plan"]:
+            yield from details(stack["plan"])
         yield from (INDENT + plain(fault) for fault in stack["faults"])
         notes = (*(stack["plan"]["notes"] if stack["plan"] else ()), *stack["notes"])
         yield from (f"{INDENT}Note: {plain(note)}" for note in notes)
@@ -100,4 +105,4 @@ def _commit_text(commit: View) -> str:
 
 def _install_advice(view: View) -> str:
     files = " and ".join(view["needsInstall"])
-    return files and f"run `skep install` to apply this commit's {files}"
+    return f"run `skep install` to apply this commit's {files}" if files else ""

@@ -16,6 +16,7 @@ from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.model.user_text import decode
 
 File = dict[str, str]
+"""A file in a request: its `name` and its `text`."""
 
 SUFFIXES = (".yaml", ".yml", ".json")
 STDIN = "standard input"
@@ -24,7 +25,10 @@ STDIN = "standard input"
 STACK_START = '{"Kind":"stack",'
 """The start of a stack's text in a request."""
 FILES_TIMEOUT_S = 120.0
-"""Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
+"""The timeout of a request with files.
+
+Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries.
+"""
 
 
 def read_files(names: Sequence[str]) -> list[File]:
@@ -33,7 +37,8 @@ def read_files(names: Sequence[str]) -> list[File]:
     missing = [name for name in named if name != "-" and not os.access(name, os.F_OK)]
     if missing:
         raise CommandError(f"no such file or directory: {', '.join(missing)}")
-    return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
+    paths = dict.fromkeys(path for name in named for path in _expand(name))
+    return [_read(path) for path in paths]
 
 
 def _expand(name: str) -> Iterator[str]:
@@ -49,7 +54,7 @@ def _expand(name: str) -> Iterator[str]:
 def _specs(folder: str) -> list[str]:
     try:
         with os.scandir(folder) as entries:
-            return sorted(one.path for one in entries if Path(one.name).suffix in SUFFIXES and one.is_file())
+            return sorted(entry.path for entry in entries if Path(entry.name).suffix in SUFFIXES and entry.is_file())
     except OSError as error:
         raise CommandError(f"can't read {error.filename or folder}: {error.strerror}") from error
 
@@ -109,6 +114,7 @@ def _is_spec(text: str) -> bool:
 
 
 def _first_flag(flags: StackFlags) -> str:
+    """The first of the stack options that was passed, spelled as on the command line."""
     name = next(name for name in StackFlags.__slots__ if getattr(flags, name) != getattr(StackFlags(), name))
     return "--" + name.removesuffix("s").replace("_", "-")
 
@@ -206,6 +212,7 @@ def store(
 def show_plans(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
     """Print and return the plans for the body's files."""
     # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
-    plans: list[dict[str, Any]] = post_files(client, "/v1/plan", {k: v for k, v in body.items() if v is not False})
+    fields = {name: value for name, value in body.items() if value is not False}
+    plans: list[dict[str, Any]] = post_files(client, "/v1/plan", fields)
     report_plans(plans, form)
     return plans

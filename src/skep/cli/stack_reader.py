@@ -19,9 +19,9 @@ from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
 
+# Compose looks for its file and for its override file in different orders.
 _COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDDEN_NAMES = ("compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml")
-"""Compose's two orders of preference."""
 
 
 def load_stack(
@@ -103,12 +103,14 @@ class StackRequestFile(dict[str, str]):
 
 def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
     """Print the remaining warnings that matter to the stacks' changes."""
-    plans = {one["key"]: one.get("stack") for one in results}
+    plans = {result["key"]: result.get("stack") for result in results}
     for file in files:
         if isinstance(file, StackRequestFile) and (plan := plans.get(f"stack/{file.stack.name}")):
             changes = (
-                ServiceChange(one["name"], one["change"], [field.get("fileKey", "") for field in one["fields"]])
-                for one in plan["services"]
+                ServiceChange(
+                    service["name"], service["change"], [field.get("fileKey", "") for field in service["fields"]]
+                )
+                for service in plan["services"]
             )
             _print_remaining(file.stack, file.stack.warnings_for(changes, plain_engine=plan["plainEngine"]))
 
@@ -132,13 +134,19 @@ def _warn(message: str) -> None:
 
 
 def _working_directory() -> str:
-    """Prefer $PWD, as Docker does. Resolving its symbolic links would change the sources of bind mounts."""
+    """The working directory, from $PWD if possible, as in Docker.
+
+    Resolving its symbolic links would change the sources of bind mounts.
+    """
     logical = Path(os.environ.get("PWD", ""))
     return str(logical if logical.is_absolute() and os.path.realpath(logical) == str(Path.cwd()) else Path.cwd())
 
 
 def _stack_files(path: str, compose: bool) -> list[str]:
-    """A directory stands for its stack file. Compose looks for its own names, and merges their override file."""
+    """The files that one path on the command line stands for.
+
+    A directory stands for its stack file. Compose looks for its own names, and merges their override file.
+    """
     if not path:
         raise CommandError("the name of a stack file is empty")
     if path == "-" or not Path(path).is_dir():
@@ -148,7 +156,8 @@ def _stack_files(path: str, compose: bool) -> list[str]:
     }
     if compose and (found := next((name for name in _COMPOSE_NAMES if name in files), None)):
         overrides = (name.replace(".", ".override.") for name in _OVERRIDDEN_NAMES)
-        return [str(files[name]) for name in (found, *[name for name in overrides if name in files][:1])]
+        first_override = [name for name in overrides if name in files][:1]
+        return [str(files[name]) for name in (found, *first_override)]
     main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
     candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
     if main is None and not candidates:

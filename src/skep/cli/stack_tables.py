@@ -17,44 +17,45 @@ SERVICE_CHANGES = ("created", "configured", "adopted", "removed", "unchanged", "
 
 def plan_lines(plan: View) -> list[str]:
     """A row for each service and each changed object, with its fields below it. The totals come last."""
-    objects = [one for one in plan["objects"] if one["change"] != "unchanged"]
+    objects = [entry for entry in plan["objects"] if entry["change"] != "unchanged"]
     rows = (
-        *((one["kind"], one["name"], one["change"], _object_effect(one)) for one in objects),
-        *(("service", one["name"], one["change"], _service_effect(one, plan)) for one in plan["services"]),
+        *((entry["kind"], entry["name"], entry["change"], _object_effect(entry)) for entry in objects),
+        *(("service", entry["name"], entry["change"], _service_effect(entry, plan)) for entry in plan["services"]),
     )
     _, *aligned = Table(("", "", "", ""), rows).lines()
     lines = [f"Rollback to generation {plan['restores']}"] if plan.get("restores") else []
-    for row, one in zip(aligned, (*objects, *plan["services"]), strict=True):
-        fields = [line for field in one["fields"] for line in field_lines(field)]
+    for row, entry in zip(aligned, (*objects, *plan["services"]), strict=True):
+        fields = [line for field in entry["fields"] for line in field_lines(field)]
         lines += [row.removesuffix("  -").rstrip(), *(INDENT + plain(line) for line in fields)]
     return [INDENT + line for line in (*lines, *(f"Note: {plain(note)}" for note in plan["notes"]), _totals(plan))]
 
 
-def _object_effect(one: View) -> str:
-    name = "" if one["deployedAs"] in {"", one["name"]} else f"deployed as {one['deployedAs']}"
-    return "; ".join(filter(None, (name, one["note"])))
+def _object_effect(entry: View) -> str:
+    name = "" if entry["deployedAs"] in {"", entry["name"]} else f"deployed as {entry['deployedAs']}"
+    return "; ".join(filter(None, (name, entry["note"])))
 
 
-def _service_effect(one: View, plan: View) -> str:
-    effect = "no restart" if one["change"] in {"configured", "adopted"} else ""
+def _service_effect(service: View, plan: View) -> str:
+    effect = "no restart" if service["change"] in {"configured", "adopted"} else ""
     if effect and plan.get("unreachable"):
         effect = "restarts unknown"
-    elif one["restarts"]:
-        effect = f"restarts {_counted(one['restarts'], 'replica')}"
-    elif one["change"] == "orphaned":
+    elif service["restarts"]:
+        effect = f"restarts {_counted(service['restarts'], 'replica')}"
+    elif service["change"] == "orphaned":
         effect = "not in the files; --prune removes it"
-    elif one["change"] == "removed" and one["replicas"]:
-        effect = f"stops {_counted(one['replicas'], 'replica')}"
-    return "; ".join(filter(None, (effect, one["note"], planned_run(one))))
+    elif service["change"] == "removed" and service["replicas"]:
+        effect = f"stops {_counted(service['replicas'], 'replica')}"
+    return "; ".join(filter(None, (effect, service["note"], planned_run(service))))
 
 
 def _totals(plan: View) -> str:
-    """`14 services adopted, 0 restart`."""
+    """The last line of a plan, such as `14 services adopted, 0 restart`."""
     totals = plan["totals"]
     changes = [change for change in SERVICE_CHANGES if totals[change]]
     if not changes:
         return "no services"
-    parts = [f"{_counted(totals[changes[0]], 'service')} {changes[0]}", *(f"{totals[c]} {c}" for c in changes[1:])]
+    first, *others = changes
+    parts = [f"{_counted(totals[first], 'service')} {first}", *(f"{totals[change]} {change}" for change in others)]
     if plan.get("unreachable") and changes != ["created"]:
         parts.append("restarts unknown")
     elif totals["restarted"]:
@@ -95,9 +96,9 @@ def field_lines(field: View) -> list[str]:
     after = _entries(new)
     if before is not None and after is not None and before != after:
         return list(_item_lines(name, before, after))
-    return [
-        f"{name}: {old or '(none)'} -> {new or '(none)'}" if change == "changed" else f"{name} {change}: {new or old}"
-    ]
+    if change == "changed":
+        return [f"{name}: {old or '(none)'} -> {new or '(none)'}"]
+    return [f"{name} {change}: {new or old}"]
 
 
 def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
@@ -113,7 +114,7 @@ def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Itera
 
 
 def _replacement(name: str, old: str, new: str) -> str:
-    """`OLD -> NEW`. For a rotated config or secret, show only the names of the versions."""
+    """Describe a replaced item as `OLD -> NEW`. For a rotated config or secret, show only the versions' names."""
     prefix = f"{name.removesuffix('s').capitalize()}Name="
     differing = set(old.split()) ^ set(new.split())
     if len(differing) == 2 and all(part.startswith(prefix) for part in differing):
@@ -122,24 +123,32 @@ def _replacement(name: str, old: str, new: str) -> str:
 
 
 def _value(name: str, text: str) -> str:
+    """A field's value. Durations, sizes and CPUs get the units that stack files use."""
     is_resource = name.startswith("Resources.")
     if not (is_resource or name in DURATIONS) or not text.isdecimal() or text == "0":
         return text
     if name.endswith("NanoCPUs"):
         return f"{int(text) / 10**9:.10g} CPU"
-    units = SIZE_UNITS if name.endswith("Bytes") else () if is_resource else TIME_UNITS
+    is_size = name.endswith("Bytes")
+    if is_resource and not is_size:
+        return text
+    units = SIZE_UNITS if is_size else TIME_UNITS
     return next((f"{int(text) // size}{unit}" for unit, size in units if int(text) % size == 0), text)
 
 
 def _entries(text: str) -> list[str] | None:
     """The items of a JSON list, with objects as `NAME=VALUE` pairs. None for any other text."""
+    if not text:
+        return []
+    if not text.startswith(("[{", '["')):
+        return None
     try:
-        items = json.loads(text) if text.startswith(("[{", '["')) else None if text else []
+        items = json.loads(text)
     except ValueError:
         return None
     if items and all(isinstance(item, str) for item in items):
         return [json.dumps(item) for item in items]
-    if items is None or not all(isinstance(item, dict) for item in items):
+    if not all(isinstance(item, dict) for item in items):
         return None
     return [" ".join(part for part in _pairs(item) if part not in DEFAULT_PARTS) for item in items]
 
@@ -163,17 +172,19 @@ def services(found: Sequence[View]) -> Table:
     """A line for each service of a stack."""
     rows = tuple(
         (
-            one["name"],
-            one["image"],
-            f"{one['ready']}/{one['desired']}",
-            service_state(one["state"]),
+            service["name"],
+            service["image"],
+            f"{service['ready']}/{service['desired']}",
+            service_state(service["state"]),
             ",".join(
-                sorted({address.rpartition(":")[2] for address in one["endpoints"]}, key=lambda port: (len(port), port))
+                sorted(
+                    {address.rpartition(":")[2] for address in service["endpoints"]}, key=lambda port: (len(port), port)
+                )
             ),
-            tables.builds(one),
-            localised(one["detail"]),
+            tables.builds(service),
+            localised(service["detail"]),
         )
-        for one in found
+        for service in found
     )
     return Table(("NAME", "IMAGE", "READY", "STATE", "PORTS", "BUILD", "DETAIL"), rows)
 
@@ -181,9 +192,11 @@ def services(found: Sequence[View]) -> Table:
 def replicas(found: Sequence[View], no_trunc: bool) -> Table:
     """A line for each replica, as in `workload describe`, with its image and build."""
     table = tables.replicas(
-        {"kind": "workload", "conditions": (), "members": [{**one, "machine": ""} for one in found]}
+        {"kind": "workload", "conditions": (), "members": [{**replica, "machine": ""} for replica in found]}
     )
-    added = [(one["image"] if no_trunc else _short_image(one["image"]), tables.builds(one)) for one in found]
+    added = [
+        (replica["image"] if no_trunc else _short_image(replica["image"]), tables.builds(replica)) for replica in found
+    ]
     columns, *rows = (
         (*row[:2], image, *row[2:-2], build, *row[-2:])
         for row, (image, build) in zip((table.columns, *table.rows), (("IMAGE", "BUILD"), *added), strict=True)
@@ -205,14 +218,14 @@ def history(revisions: Sequence[View], no_trunc: bool) -> Table:
     """A line for each deploy. A reason that only repeats the change is left out."""
     rows = tuple(
         (
-            str(one["generation"]),
-            moment(one["whenSeconds"]),
-            one["result"],
-            "removed" if one["removed"] else plain(_changes(one["changed"], no_trunc)) or "redeployed",
-            "" if one["why"] in one["changed"] else plain(one["why"]),
-            one["who"],
+            str(revision["generation"]),
+            moment(revision["whenSeconds"]),
+            revision["result"],
+            "removed" if revision["removed"] else plain(_changes(revision["changed"], no_trunc)) or "redeployed",
+            "" if revision["why"] in revision["changed"] else plain(revision["why"]),
+            revision["who"],
         )
-        for one in revisions
+        for revision in revisions
     )
     return Table(("GENERATION", "WHEN", "RESULT", "CHANGE", "WHY", "WHO"), rows)
 
@@ -231,10 +244,12 @@ def _changes(changes: Sequence[str], no_trunc: bool) -> str:
 def name_lines(stack: str, rotated: Sequence[View]) -> list[str]:
     """The lines that make a stack file refer to the deployed versions of its configs and secrets."""
     lines = ["", "`docker stack deploy` fails unless you set these names in the stack file (version 3.5 or later):", ""]
-    for kind in dict.fromkeys(one["kind"] for one in rotated):
+    for kind in dict.fromkeys(version["kind"] for version in rotated):
         lines.append(f"{kind}s:")
-        for one in (one for one in rotated if one["kind"] == kind):
-            key = one["name"].removeprefix(f"{stack}_")
-            entry = f"# in the entry that has `name: {key}`" if key == one["name"] else f"{key}:"
-            lines += [f"  {plain(entry)}", f"    name: {plain(one['deployedAs'])}"]
+        for version in rotated:
+            if version["kind"] != kind:
+                continue
+            key = version["name"].removeprefix(f"{stack}_")
+            entry = f"# in the entry that has `name: {key}`" if key == version["name"] else f"{key}:"
+            lines += [f"  {plain(entry)}", f"    name: {plain(version['deployedAs'])}"]
     return lines

@@ -62,15 +62,22 @@ def service_state(state: str) -> str:
 
 
 def state_of(view: View) -> State:
-    """An object is Ready only once it has converged on its newest generation (W50, W51)."""
+    """The object's state in one word, with its explanation.
+
+    An object is Ready only once it has converged on its newest generation (semantics.md W50, W51).
+    """
     if view["observedGeneration"] < view["generation"]:
         detail = reconcile_error(view) or f"generation {view['generation']} is not reconciled yet"
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if state := _stop_state(view):
         return state
     if view["converged"] and not view["removed"]:
-        remarks = (c for c in view["conditions"] if c["type"] in REMARKS or c["reason"] == "Held")
-        remark = next((plain(c["message"]) for c in remarks), rollback_detail(view))
+        remarks = (
+            plain(condition["message"])
+            for condition in view["conditions"]
+            if condition["type"] in REMARKS or condition["reason"] == "Held"
+        )
+        remark = next(remarks, rollback_detail(view))
         stopped = ", ".join(stopped_services(view))
         word = "Stopped" if stopped and not view["desired"] else "Ready"
         return State(word, "; ".join(filter(None, (stopped and f"stopped: {plain(stopped)}", remark))))
@@ -78,6 +85,7 @@ def state_of(view: View) -> State:
 
 
 def _unready_state(view: View) -> State:
+    """The state of an object that has not converged: its worst problem, or else its present activity."""
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
@@ -91,47 +99,62 @@ def _unready_state(view: View) -> State:
                 return State(word, f"{_words('', condition['message'])} [{condition['reason']}]")
             reason = "" if word in {*WITHOUT_REASON, condition["reason"]} else condition["reason"]
             return State(word, _words(reason, condition["message"]))
-    word = "Removing" if view["removed"] else "Stopping" if view.get("stopped") else "Progressing"
+    if view["removed"]:
+        word = "Removing"
+    elif view.get("stopped"):
+        word = "Stopping"
+    else:
+        word = "Progressing"
     return State(word, _activity(view, found.get("Progressing")))
 
 
 def _stop_state(view: View) -> State | None:
-    """The failures of a workload do not matter to its stop, but those of the stop itself do."""
-    reasons = {one["reason"]: one["message"] for one in view["conditions"]}
+    """The state of an object that a user has stopped, or None to judge it like any other.
+
+    The failures of a workload do not matter to its stop, but those of the stop itself do.
+    """
+    reasons = {condition["reason"]: condition["message"] for condition in view["conditions"]}
     if not view.get("stopped") or "DeployedElsewhere" in reasons:
         return None
     if view["converged"]:
         return State("Stopped", plain("; ".join(filter(None, (view["stopped"], reasons.get("Stopped"))))))
-    detail = reasons.get("FailedStop") or next(
-        iter((*view["doing"], *view["waiting"])), "checking that no container runs"
-    )
+    activities = [*view["doing"], *view["waiting"], "checking that no container runs"]
+    detail = reasons.get("FailedStop") or activities[0]
     return State("Stopping", plain(detail)) if view["kind"] == "workload" else None
 
 
 def stopped_services(view: View) -> list[str]:
     """The short names of a stack's stopped services."""
-    return [one["slot"] for one in view["members"] if view["kind"] == "stack" and one["life"] == "stopped"]
+    return [member["slot"] for member in view["members"] if view["kind"] == "stack" and member["life"] == "stopped"]
 
 
 def reconcile_error(view: View) -> str:
     """The reason why the object cannot be reconciled, or an empty string."""
-    return next((c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable")), "")
+    return next(
+        (
+            condition["message"]
+            for condition in view["conditions"]
+            if condition["reason"] in ("LookFailed", "SpecUnreadable")
+        ),
+        "",
+    )
 
 
 def shown_state(view: View) -> State:
     """Like `state_of`, but an object that lacks its data or crashes often is not Ready. No wait depends on that."""
     state = state_of(view)
-    strays = [one["message"] for one in view["conditions"] if one["reason"] in ("DataLeftBehind", "FrequentCrashes")]
-    strays += [f"{one['slot']}: {one['detail']}" for one in view["members"] if one["life"] == "degraded"]
-    return State("Degraded", plain(strays[0])) if strays and state.word == "Ready" else state
+    degrading = ("DataLeftBehind", "FrequentCrashes")
+    causes = [condition["message"] for condition in view["conditions"] if condition["reason"] in degrading]
+    causes += [f"{member['slot']}: {member['detail']}" for member in view["members"] if member["life"] == "degraded"]
+    return State("Degraded", plain(causes[0])) if causes and state.word == "Ready" else state
 
 
 def troubled_services(stack: View) -> list[str]:
     """The workloads of the services that are not ready, or that caused an automatic rollback."""
-    failed = [one["id"] for one in stack["members"] if one["life"] == "failed"]
+    failed = [service["id"] for service in stack["members"] if service["life"] == "failed"]
     if cause := blamed_service(_rollback(stack)):
         failed = list(dict.fromkeys([f"{stack['name']}_{cause}", *failed]))  # the rollback may have removed it
-    return failed or [one["id"] for one in stack["members"] if one["life"] in {"deploying", "degraded"}]
+    return failed or [service["id"] for service in stack["members"] if service["life"] in {"deploying", "degraded"}]
 
 
 def rollback_detail(view: View) -> str:
@@ -140,7 +163,14 @@ def rollback_detail(view: View) -> str:
 
 
 def _rollback(view: View) -> str:
-    return next((c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"]), "")
+    return next(
+        (
+            condition["message"]
+            for condition in view["conditions"]
+            if condition["type"] == "RolledBack" and condition["status"]
+        ),
+        "",
+    )
 
 
 def _activity(view: View, progressing: View | None) -> str:
@@ -151,6 +181,7 @@ def _activity(view: View, progressing: View | None) -> str:
 
 
 def _words(reason: str, message: str) -> str:
+    """Join a reason and its message with a colon. Either may be empty."""
     return ": ".join(text for text in (reason, localised(plain(message))) if text)
 
 
@@ -162,14 +193,17 @@ STALE_S = 3.0
 
 def known(count: int, view: View) -> str:
     """A count of the object's members, or `?` if the server could not list them. The API reports 0 in that case."""
-    unlisted = (hides_count(one["message"]) for one in view["conditions"])
+    unlisted = (hides_count(condition["message"]) for condition in view["conditions"])
     if view["kind"] == "stack":
-        unlisted = (hides_count(one["detail"]) or bool(LIVES_ELSEWHERE.find(one["detail"])) for one in view["members"])
+        unlisted = (
+            hides_count(member["detail"]) or bool(LIVES_ELSEWHERE.find(member["detail"])) for member in view["members"]
+        )
     return "?" if not count and any(unlisted) else str(count)
 
 
 def _replicas(stack: View) -> str:
-    running, wanted = (sum(one[field] for one in stack["members"]) for field in ("running", "wanted"))
+    running = sum(service["running"] for service in stack["members"])
+    wanted = sum(service["wanted"] for service in stack["members"])
     return f"{known(running, stack)}/{wanted}"
 
 
@@ -207,11 +241,17 @@ def objects(status: View) -> list[View]:
 
 def _detail(view: View) -> str:
     """The detail of the state, and a group's nodes that take no replicas, or a stack's orphaned services."""
-    if view["kind"] == "stack" and (orphans := [one["slot"] for one in view["members"] if one["life"] == "orphaned"]):
-        hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
-        return "; ".join(filter(None, (shown_state(view).detail, hint)))
-    nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
-    remark = ", ".join(nodes) if view["kind"] == "group" else "Completed" if _has_completed(view) else ""
+    if view["kind"] == "stack":
+        orphans = [member["slot"] for member in view["members"] if member["life"] == "orphaned"]
+        if orphans:
+            hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
+            return "; ".join(filter(None, (shown_state(view).detail, hint)))
+    nodes = [f"{member['node']} is {word}" for member in view["members"] if (word := _unavailable(member))]
+    remark = ""
+    if view["kind"] == "group":
+        remark = ", ".join(nodes)
+    elif _has_completed(view):
+        remark = "Completed"
     return "; ".join(filter(None, (shown_state(view).detail, remark, url_text(view.get("url")))))
 
 
@@ -246,8 +286,8 @@ def _with_age(view: View, detail: str) -> str:
     """Append the age of a stale observation."""
     if view["observedAgeSeconds"] <= STALE_S:
         return detail
-    told = f"last seen {age(view['observedAgeSeconds'])} ago"
-    return f"{detail} ({told})" if detail else told
+    seen = f"last seen {age(view['observedAgeSeconds'])} ago"
+    return f"{detail} ({seen})" if detail else seen
 
 
 def keys(views: Sequence[View], columns: Sequence[Column]) -> Table:
@@ -292,7 +332,7 @@ def replicas(view: View) -> Table:
             member["id"],
             member["node"],
             member["address"],
-            _condition(member, view["kind"]),
+            _member_state(member, view["kind"]),
             str(member["restarts"]),
             age(member["ageSeconds"] if member["id"] else -1),
             *((member["machine"],) if machine else ()),
@@ -309,25 +349,29 @@ def _trouble(member: View) -> str:
     return "" if member["detail"] == LEADER or member["life"] == "completed" else str(member["detail"])
 
 
-def _condition(member: View, kind: str) -> str:
+def _member_state(member: View, kind: str) -> str:
     """The member's state, with qualifiers in parentheses."""
     word = member["life"]
-    more = []
+    qualifiers = []
     if word == "running" and member["health"] == "unhealthy":
         word = "unhealthy"
     elif word == "running" and member["health"] == "unknown":
-        word = "starting" if kind == "workload" else word
-        more += [] if kind == "workload" else ["health unknown"]
-    more += ["leader"] if member["detail"] == LEADER else []
+        if kind == "workload":
+            word = "starting"
+        else:
+            qualifiers.append("health unknown")
+    if member["detail"] == LEADER:
+        qualifiers.append("leader")
     if availability := _unavailable(member):
-        more.append(availability if kind == "group" else f"node {availability}")
-    more += [] if member["current"] else ["old"]
-    return f"{word} ({', '.join(more)})" if more else word
+        qualifiers.append(availability if kind == "group" else f"node {availability}")
+    if not member["current"]:
+        qualifiers.append("old")
+    return f"{word} ({', '.join(qualifiers)})" if qualifiers else word
 
 
 def _is_in_conditions(text: str, view: View) -> bool:
     """Whether a condition's message already contains the text."""
-    return any(cause_of_wait(text) in one["message"] for one in view["conditions"])
+    return any(cause_of_wait(text) in condition["message"] for condition in view["conditions"])
 
 
 def _next(member: View, view: View) -> str:
@@ -367,8 +411,14 @@ def _drain_detail(node: View) -> str:
 def conditions(view: View) -> Table:
     """A line for each condition."""
     rows = tuple(
-        (one["type"], str(one["status"]), one["reason"], moment(one["sinceSeconds"]), localised(one["message"]))
-        for one in view["conditions"]
+        (
+            condition["type"],
+            str(condition["status"]),
+            condition["reason"],
+            moment(condition["sinceSeconds"]),
+            localised(condition["message"]),
+        )
+        for condition in view["conditions"]
     )
     return Table(("CONDITION", "STATUS", "REASON", "SINCE", "MESSAGE"), rows)
 
@@ -399,8 +449,8 @@ def facts(view: View, advice: str) -> list[str]:
         ("Paused", view["paused"]),
         *schedule_facts(view.get("schedule")),
         ("To do", advice),
-        *(("Doing", one) for one in view["doing"]),
-        *(("Waiting", cause_of_wait(one)) for one in view["waiting"] if not _is_in_conditions(one, view)),
+        *(("Doing", text) for text in view["doing"]),
+        *(("Waiting", cause_of_wait(text)) for text in view["waiting"] if not _is_in_conditions(text, view)),
     )
     return [f"{name + ':':<12}{plain(value)}" for name, value in pairs if value]
 
@@ -409,20 +459,23 @@ def history(revisions: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each revision, with its changes if known."""
     rows = tuple(
         (
-            str(one["generation"]),
-            moment(one["whenSeconds"]),
-            "removed" if one["removed"] else plain("; ".join(one["changed"])) or "applied",
-            plain(one["why"]),
-            one["who"],
+            str(revision["generation"]),
+            moment(revision["whenSeconds"]),
+            "removed" if revision["removed"] else plain("; ".join(revision["changed"])) or "applied",
+            plain(revision["why"]),
+            revision["who"],
         )
-        for one in revisions
+        for revision in revisions
     )
     return Table(("GENERATION", "WHEN", "CHANGE", "WHY", "WHO"), rows)
 
 
 def events(found: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each event."""
-    rows = tuple((str(e["seq"]), moment(e["atSeconds"]), e["key"], e["reason"], e["message"]) for e in found)
+    rows = tuple(
+        (str(event["seq"]), moment(event["atSeconds"]), event["key"], event["reason"], event["message"])
+        for event in found
+    )
     return Table(("SEQ", "TIME", "KEY", "REASON", "MESSAGE"), rows)
 
 
@@ -430,16 +483,16 @@ def engines(view: View) -> Table:
     """A line for each engine of a cluster."""
     rows = tuple(
         (
-            one["name"],
-            one["endpoint"],
-            one["kind"],
-            one["hostname"],
-            one["version"],
-            one["apiVersion"],
-            one["operatingSystem"],
-            one["state"],
-            one["error"],
+            engine["name"],
+            engine["endpoint"],
+            engine["kind"],
+            engine["hostname"],
+            engine["version"],
+            engine["apiVersion"],
+            engine["operatingSystem"],
+            engine["state"],
+            engine["error"],
         )
-        for one in view["engines"]
+        for engine in view["engines"]
     )
     return Table(("ENGINE", "ENDPOINT", "KIND", "HOSTNAME", "VERSION", "API", "SYSTEM", "STATE", "DETAIL"), rows)

@@ -14,7 +14,10 @@ FILES = ("ca.pem", "cert.pem", "key.pem")
 
 
 class TlsClient(Client):
-    """`path` is the server's URL. Raises CommandError if the URL or the certificate is invalid."""
+    """A client for one server over TLS.
+
+    `path` is the server's URL. Raises CommandError if the URL or the certificate is invalid.
+    """
 
     is_local = False
     would_block = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)

@@ -1,4 +1,4 @@
-"""Plans, starts, awaits and cancels the transfers of a volume or a stack."""
+"""Plans, starts, awaits and cancels transfers: the backups, restores, moves and drills of a volume or a stack."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
@@ -16,7 +16,7 @@ from skep.cli.volume_tables import View, plan_lines, progress_text
 from skep.model.durations import duration_text
 
 ASK_S = 180.0
-"""For a plan, a start or a history the server may run jobs, which it gives 75 s with their removal."""
+"""The timeout of a plan, a start or a history. The server may run jobs, which it gives 75 s with their removal."""
 
 UNCHANGED = "Nothing was changed."
 
@@ -26,6 +26,7 @@ class TransferRequests(ABC):
     """The requests about the volume or stack `name`. `cluster` is the user's option, which suggestions repeat."""
 
     kinds: ClassVar[str]
+    """The kinds of transfers, in words for a message."""
 
     client: Client
     name: str
@@ -33,20 +34,28 @@ class TransferRequests(ABC):
     cluster: str = ""
 
     @abstractmethod
-    def path(self, rest: str) -> str: ...
+    def path(self, rest: str) -> str:
+        """The API path `rest` below the volume or stack."""
+        ...
 
     @abstractmethod
-    def list_command(self) -> str: ...
+    def list_command(self) -> str:
+        """The command that lists the backups and transfers."""
+        ...
 
     @abstractmethod
     def planned_source(self, plan: View) -> Mapping[str, object]:
         """The fields that tie a restore to the backup of its plan. A newer one may arrive while the user thinks."""
 
     @abstractmethod
-    def result(self, ended: View) -> str: ...
+    def result(self, ended: View) -> str:
+        """The sentence that reports a successful transfer."""
+        ...
 
     @abstractmethod
-    def next_steps(self, ended: View) -> Iterator[str]: ...
+    def next_steps(self, ended: View) -> Iterator[str]:
+        """The advice that follows a successful transfer."""
+        ...
 
     def start(
         self,
@@ -61,11 +70,14 @@ class TransferRequests(ABC):
         always_asks: bool = False,
     ) -> None:
         """Show the plan, and carry it out. Losses need the field `force`, or an answer on a terminal."""
-        body = {**fields, "repository": repository, "why": why} | ({"cluster": self.cluster} if self.cluster else {})
+        body = {**fields, "repository": repository, "why": why}
+        if self.cluster:
+            body["cluster"] = self.cluster
         plan = self.client.post(self.path(f"{kind}/plan"), body, ASK_S)
         has_losses = bool(plan["losses"])
         asks = (has_losses or always_asks) and not fields.get("force") and can_ask(self.form)
-        if dry_run or (has_losses and not (fields.get("force") or asks)):
+        lacks_consent = has_losses and not fields.get("force") and not asks
+        if dry_run or lacks_consent:
             emit(plan, self.form, lambda: [*plan_lines(plan), UNCHANGED])
             flush()
             if not dry_run:
@@ -105,18 +117,22 @@ class TransferRequests(ABC):
             return
         ended = self._follow(found, timeout_s)
         is_cancelled = ended["state"] == "cancelled"
-        emit(ended, self.form, lambda: [*_warnings(ended), *[plain(f"Cancelled {title(ended)}.")] * is_cancelled])
+        result = [plain(f"Cancelled {title(ended)}.")] if is_cancelled else []
+        emit(ended, self.form, lambda: [*_warnings(ended), *result])
         if not is_cancelled:
             flush()
             raise CommandError(plain(_outcome(ended)))
 
     def command(self, verb: str, transfer: View, *words: str) -> str:
+        """The command line that suggests `verb` for the transfer's volume or stack."""
         noun, name = subject(transfer)
-        return " ".join(("skep", noun, verb, name, *words, *("--cluster", self.cluster) * bool(self.cluster)))
+        cluster_option = ("--cluster", self.cluster) if self.cluster else ()
+        return " ".join(("skep", noun, verb, name, *words, *cluster_option))
 
     def _find(self, transfer_id: str | None) -> View:
+        """The transfer with this ID, or for None the latest one."""
         self.client.on_stale = reject_stale
-        query = f"?cluster={quoted(self.cluster)}" * bool(self.cluster)
+        query = f"?cluster={quoted(self.cluster)}" if self.cluster else ""
         found: View = self.client.get(self.path(f"transfers/{quoted(transfer_id or 'latest')}{query}"))
         return found
 
@@ -127,7 +143,7 @@ class TransferRequests(ABC):
         return f"For its result, run: {self.command('wait', transfer, transfer['id'])}"
 
     def _report(self, ended: View) -> None:
-        """Raises CommandError unless the transfer has succeeded."""
+        """Print the result of an ended transfer. Raises CommandError unless it has succeeded."""
         has_succeeded = ended["state"] == "succeeded"
         emit(ended, self.form, lambda: [*_warnings(ended), *map(plain, self._success(ended) if has_succeeded else ())])
         if not has_succeeded:
@@ -151,4 +167,5 @@ def _outcome(ended: View) -> str:
     cause = ended["error"] or ended["message"]
     if state == "succeeded":
         return f"{title(ended)} succeeded at {moment(ended['endedSeconds'])}"
-    return f"{title(ended)} {state if state == 'failed' else f'was {state}'}" + f": {cause}" * bool(cause)
+    verb = state if state == "failed" else f"was {state}"
+    return f"{title(ended)} {verb}: {cause}" if cause else f"{title(ended)} {verb}"

@@ -36,14 +36,14 @@ def transfer_path(transfer: View) -> str:
 
 
 def title(transfer: View) -> str:
-    """`the move of volume shop_data`."""
+    """The transfer's name in a sentence, such as `the move of volume shop_data`."""
     return f"the {transfer['kind']} of {' '.join(subject(transfer))}"
 
 
 def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -> View:
     """Return the ended transfer. If the wait ends first, the user gets `advice`. A timeout of 0 means none."""
     deadline_s = time.monotonic() + (timeout_s or math.inf)
-    cluster = f"cluster={quoted(transfer['cluster'])}&" * ("volume" in transfer)
+    cluster = f"cluster={quoted(transfer['cluster'])}&" if "volume" in transfer else ""
     path = f"{transfer_path(transfer)}?{cluster}wait_s={REFRESH_S}"
     try:
         with open_progress() as progress:
@@ -70,7 +70,10 @@ def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -
 
 
 class _Display:
-    """One line that is redrawn on a terminal. Elsewhere, a line for each step and for each fifth of a copy."""
+    """Shows the progress of a transfer.
+
+    One line that is redrawn on a terminal. Elsewhere, a line for each step and for each fifth of a copy.
+    """
 
     def __init__(self, progress: ProgressDisplay) -> None:
         self._progress = progress

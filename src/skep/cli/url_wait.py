@@ -13,7 +13,9 @@ from skep.model.urls import ANSWER_S
 
 
 class UrlWait:
-    """`pending` has the views of the URLs that the last `probe` has not seen answer, by the awaited key.
+    """Tracks which URLs of the awaited objects have yet to answer, and for how long.
+
+    `pending` has the views of the URLs that the last `probe` has not seen answer, by the awaited key.
 
     `unprobed` has a warning for each URL of a paused site.
     """
@@ -63,7 +65,10 @@ def _urls(view: View, views: Mapping[str, View]) -> list[View]:
 
 
 def _is_held(workload: View) -> bool:
-    """Scaling is complete while a rollout is paused, but the proxy may never get that rollout's labels."""
+    """Whether the workload's rollout is paused before its end.
+
+    Scaling is complete while a rollout is paused, but the proxy may never get that rollout's labels.
+    """
     return bool(workload["paused"] and not workload["converged"])
 
 

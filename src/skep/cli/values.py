@@ -39,7 +39,9 @@ def log_start(text: str) -> tuple[int, float | None]:
     """Parse a time or a duration into (Unix nanoseconds, seconds ago). As in Docker, a plain number is a Unix time."""
 
     try:
-        return (0, duration(text)) if text[-1:].islower() else (parse_time_ns(text), None)
+        if text[-1:].islower():  # a duration ends with its unit
+            return 0, duration(text)
+        return parse_time_ns(text), None
     except ValueError:
         raise ValueError(f"{text!r} is neither a duration such as 10m nor a time such as 2026-01-02T15:04:05") from None
 

@@ -1,4 +1,8 @@
-"""Formats volumes, their snapshots, the sets of stacks, and the transfers of both."""
+"""Formats volumes, their snapshots, the sets of stacks, and the transfers of both.
+
+A *set* is one backup of a whole stack. A *transfer* is one backup, restore, move or drill. A *drill* is a trial
+restore, and its *proof* says whether the restored data was also verified.
+"""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,22 +21,35 @@ ID_CHARACTERS = 8
 def volumes(found: Sequence[View]) -> Table:
     """A line for each volume. The cluster is shown if there are several."""
     columns = ("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "BACKUP", "CLUSTER")
-    count = len(columns) - (len({one["cluster"] for one in found}) < 2)
-    return Table(columns[:count], tuple(_volume_row(one)[:count] for one in found))
+    has_several_clusters = len({volume["cluster"] for volume in found}) > 1
+    count = len(columns) if has_several_clusters else len(columns) - 1
+    return Table(columns[:count], tuple(_volume_row(volume)[:count] for volume in found))
 
 
-def _volume_row(one: View) -> tuple[str, ...]:
-    """An older server sends neither a size nor a backup."""
-    backup = age(max(0, time.time() - one["backupSeconds"])) if one.get("backupSeconds") else ""
-    backup = backup or ("lost" if one.get("isBackupLost") else "never" if one.get("repository") else "")
-    services = ",".join(one["services"])
-    return (one["name"], one["node"], one["state"], services, _size(one.get("sizeBytes")), backup, one["cluster"])
+def _volume_row(volume: View) -> tuple[str, ...]:
+    """The cells of one volume. An older server sends neither a size nor a backup."""
+    if volume.get("backupSeconds"):
+        backup = age(max(0, time.time() - volume["backupSeconds"]))
+    elif volume.get("isBackupLost"):
+        backup = "lost"
+    else:
+        backup = "never" if volume.get("repository") else ""
+    services = ",".join(volume["services"])
+    return (
+        volume["name"],
+        volume["node"],
+        volume["state"],
+        services,
+        _size(volume.get("sizeBytes")),
+        backup,
+        volume["cluster"],
+    )
 
 
 def volume_lines(found: Sequence[View], whole: Callable[[Table], list[str]]) -> list[str]:
     """The table of the volumes, then their running transfers, old copies and sets. `whole` formats the table."""
-    is_ambiguous = len({one["cluster"] for one in found}) > 1
-    notes = [plain(f"{one['name']}: {note}") for one in found for note in _notes(one, is_ambiguous)]
+    is_ambiguous = len({volume["cluster"] for volume in found}) > 1
+    notes = [plain(f"{volume['name']}: {note}") for volume in found for note in _notes(volume, is_ambiguous)]
     stacks = {summary["stack"]: summary for volume in found if (summary := volume.get("stackBackups"))}
     notes += [plain(f"stack {name}: {note}") for name, summary in stacks.items() for note in _stack_notes(summary)]
     return [*whole(volumes(found)), *([""] if notes else []), *notes]
@@ -57,24 +74,27 @@ def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
         yield volume["damage"]
     if volume.get("backupError") not in (None, "", (volume.get("stackBackups") or {}).get("backupError")):
         yield f"the last backup failed: {volume['backupError']}"
-    if (transfer := volume.get("transfer")) and not (transfer.get("stack") and volume.get("stackBackups")):
+    transfer = volume.get("transfer")
+    if transfer and not (transfer.get("stack") and volume.get("stackBackups")):  # else the stack's notes have it
         yield f"a {transfer['kind']}{_destination(transfer)} is running: {progress_text(transfer)}"
     for copy in volume.get("oldCopies", ()):
         what = "an old copy" if copy["isWhole"] else "an incomplete copy"
-        command = removal_command(volume["name"], copy["node"], volume["cluster"] * names_cluster)
+        command = removal_command(volume["name"], copy["node"], volume["cluster"] if names_cluster else "")
         yield f"{what} is on node {copy['node']}. To delete it, run: {command}"
 
 
 def removal_command(volume: str, node: str, cluster: str) -> str:
     """The command that deletes an old copy. `cluster` may be empty."""
-    return f"skep volume rm {volume} --node {node}{f' --cluster {cluster}' * bool(cluster)} --yes"
+    cluster_option = f" --cluster {cluster}" if cluster else ""
+    return f"skep volume rm {volume} --node {node}{cluster_option} --yes"
 
 
 def _destination(transfer: View) -> str:
     if transfer["kind"] == "backup":
         return f" to {transfer['repository']}"
-    name = f" as {transfer['asName']}" * bool(transfer["asName"])
-    return f" to node {transfer['target']}" * bool(transfer["target"]) + name
+    name = f" as {transfer['asName']}" if transfer["asName"] else ""
+    node = f" to node {transfer['target']}" if transfer["target"] else ""
+    return node + name
 
 
 def percent(transfer: View) -> int | None:
@@ -94,21 +114,23 @@ def progress_text(transfer: View) -> str:
 
 
 def snapshots(found: Sequence[View], transfers: Sequence[View]) -> Table:
-    """A line for each snapshot. What a move has saved is older than its time says."""
+    """A line for each snapshot. One that a move has saved holds an old copy, whose data is older than its time."""
     old = {
-        one["savedSnapshot"]: f"the old copy on node {one['target']}, " for one in transfers if one["kind"] == "move"
+        move["savedSnapshot"]: f"the old copy on node {move['target']}, "
+        for move in transfers
+        if move["kind"] == "move"
     }
     rows = tuple(
         (
-            short_id(one["id"]),
-            moment(one["timeSeconds"]),
-            _size(one["sizeBytes"]),
-            one["repository"],
-            f"{old.get(one['id'], '')}saved before the data was replaced"
-            if one["purpose"] == "saved"
-            else _set_of(one),
+            short_id(snapshot["id"]),
+            moment(snapshot["timeSeconds"]),
+            _size(snapshot["sizeBytes"]),
+            snapshot["repository"],
+            f"{old.get(snapshot['id'], '')}saved before the data was replaced"
+            if snapshot["purpose"] == "saved"
+            else _set_of(snapshot),
         )
-        for one in found
+        for snapshot in found
     )
     return Table(("SNAPSHOT", "TIME", "SIZE", "REPOSITORY", "DETAIL"), rows)
 
@@ -124,7 +146,7 @@ def sets(found: Sequence[View]) -> Table:
             str(view["revision"] or ""),
             view["reason"],
             proof_text(view) if view["proof"] else "",
-            ", ".join(part["volume"] + " (dump)" * bool(part["service"]) for part in view["parts"]),
+            ", ".join(part["volume"] + (" (dump)" if part["service"] else "") for part in view["parts"]),
         )
         for view in found
     )
@@ -132,12 +154,12 @@ def sets(found: Sequence[View]) -> Table:
 
 
 def proof_verb(proven: View) -> str:
-    """Only `verify` proves a backup."""
+    """The verb for a drill's result. Only a drill that has run `verify` proves a backup."""
     return "proven" if proven["proof"] == "verified" else "drilled"
 
 
 def proof_text(proven: View) -> str:
-    """`verified, restored in 42s`, or `files restored in 42s`."""
+    """Describe a drill's result: `verified, restored in 42s`, or `files restored in 42s`."""
     shown = "verified, restored" if proven["proof"] == "verified" else "files restored"
     return f"{shown} in {duration_text(round(proven['restoreSeconds'], 1))}"
 
@@ -154,10 +176,13 @@ def transfers(found: Sequence[View]) -> Table:
 
 
 def _route(transfer: View) -> str:
+    """Where a volume's transfer takes the data, or the transfer of a stack that it belongs to."""
     if transfer.get("stack"):
         return f"a step in the {transfer['kind']} of stack {transfer['stack']}"
-    source = f"from node {transfer['source']}" * (transfer["kind"] == "move")
-    return str(source + _destination(transfer) * (transfer["kind"] != "backup"))
+    if transfer["kind"] == "backup":
+        return ""
+    source = f"from node {transfer['source']}" if transfer["kind"] == "move" else ""
+    return source + _destination(transfer)
 
 
 def stack_transfers(found: Sequence[View]) -> Table:
@@ -172,24 +197,24 @@ def _stack_transfer_row(transfer: View) -> tuple[str, ...]:
     return _transfer_row(transfer, set_id, proof_text(transfer) if has_succeeded and transfer["proof"] else "")
 
 
-def _transfer_row(one: View, data_id: str, summary: str) -> tuple[str, ...]:
-    started_s = one["createdSeconds"]
-    ended_s = one["endedSeconds"]
+def _transfer_row(transfer: View, data_id: str, summary: str) -> tuple[str, ...]:
+    started_s = transfer["createdSeconds"]
+    ended_s = transfer["endedSeconds"]
     details = (
         summary,
-        progress_text(one) if one["state"] == "running" else one["error"],
-        one["message"] * (one["state"] in ("missed", "skipped") and not one["error"]),
-        one["warning"],
-        one["why"] and f"why: {one['why']}",
+        progress_text(transfer) if transfer["state"] == "running" else transfer["error"],
+        transfer["message"] if transfer["state"] in ("missed", "skipped") and not transfer["error"] else "",
+        transfer["warning"],
+        transfer["why"] and f"why: {transfer['why']}",
     )
     return (
-        one["kind"],
-        one["state"],
+        transfer["kind"],
+        transfer["state"],
         moment(started_s) if started_s else "",
         duration_text(round(ended_s - started_s, 1)) if 0 < started_s < ended_s else "",
-        duration_text(round(one["outageSeconds"], 1)) if one["outageSeconds"] else "",
+        duration_text(round(transfer["outageSeconds"], 1)) if transfer["outageSeconds"] else "",
         short_id(data_id),
-        "schedule" if one["dueSeconds"] else one["who"],
+        "schedule" if transfer["dueSeconds"] else transfer["who"],
         "; ".join(filter(None, details)),
     )
 
@@ -206,8 +231,8 @@ def _size(size_bytes: int | None) -> str:
 def plan_lines(plan: View) -> list[str]:
     """The losses, steps and notes of a change to a volume."""
     lines = (
-        *(f"Warning: {one}" for one in plan["losses"]),
-        *(f"- {one}" for one in plan["steps"]),
-        *(f"Note: {one}" for one in plan["notes"]),
+        *(f"Warning: {text}" for text in plan["losses"]),
+        *(f"- {text}" for text in plan["steps"]),
+        *(f"Note: {text}" for text in plan["notes"]),
     )
     return [*map(plain, lines)]

@@ -1,5 +1,8 @@
 """Serves `skep wait` and `--wait`: polls until objects are ready or deleted (semantics.md W50, W54).
 
+Read `wait_for` first. A `Goal` says what one object must reach. At each poll, `judge` compares it with the object's
+view, and gives a `Line` that is done, failed or neither. A goal also fails if another change supersedes it.
+
 Progress goes to stderr: a live table on a terminal, otherwise one line per change.
 """
 
@@ -41,7 +44,7 @@ Revision = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """The progress of one object."""
+    """The progress of one object. `ready` is a count such as `2/3`, and `word` is its state."""
 
     key: str
     ready: str
@@ -64,7 +67,7 @@ class ProgressDisplay(Protocol):
 
 
 class PlainProgress:
-    """A line whenever a key's state changed, with the seconds since the start."""
+    """Prints a line whenever a key's state changes, with the seconds since the start."""
 
     def __init__(self) -> None:
         self._began_s = time.monotonic()
@@ -121,7 +124,7 @@ def open_progress(quiet: bool = False) -> Iterator[ProgressDisplay]:
 
 
 class CompetingChanges:
-    """Reads the history of a key once for each newer generation."""
+    """Finds the changes that supersede an awaited one. Reads a key's history once for each newer generation."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -136,13 +139,8 @@ class CompetingChanges:
         if self._known.get(key, (0, ""))[0] != newest:
             try:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
-            except (
-                ServerRefusalError,
-                NoServerError,
-                ConnectionLostError,
-                StaleAnswerError,
-            ):  # the next poll shows what is gone
-                return ""
+            except (ServerRefusalError, NoServerError, ConnectionLostError, StaleAnswerError):
+                return ""  # the next poll shows what is gone
             self._known[key] = newest, rival(history, generation, count=count, gone=gone)
         return self._known[key][1]
 
@@ -159,13 +157,20 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
         return ""
     # If the generation was pruned, the previous revision has the same template (semantics.md W48).
     own = next((revision for revision in history if revision["generation"] <= generation), None)
-    if own is not None and not gone and _result(newer[0], False) == _result(own, False):
-        count = count or not _is_release(history, own) or not any(_asked(newer[0], True).values())
+    if own is not None and not gone and _result(newer[0], count=False) == _result(own, count=False):
+        # Only the counts differ, so decide whether they matter to this command.
+        count = count or not _is_release(history, own) or not any(_asked(newer[0], count=True).values())
     wanted = (gone, None if gone or own is None else _asked(own, count))
     if _result(newer[0], count) == wanted:
         return ""
+    # Name the revision that brought the present state, not a later one that repeats it.
     *_, found = takewhile(lambda revision: _result(revision, count) == _result(newer[0], count), newer)
-    what = "removed" if found["removed"] else "applied again" if gone else "replaced"
+    if found["removed"]:
+        what = "removed"
+    elif gone:
+        what = "applied again"
+    else:
+        what = "replaced"
     why = f": {plain(found['why'])}" if found["why"] else ""
     return f"{what} by generation {found['generation']} from {found['who']}, {moment(found['whenSeconds'])}{why}"
 
@@ -173,10 +178,13 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
 def _is_release(history: Sequence[Revision], own: Revision) -> bool:
     """Whether the revision kept the previous count. Assumed true if the previous revision was pruned."""
     before = next((revision for revision in history if revision["generation"] < own["generation"]), None)
-    return bool(own["generation"] > 1) if before is None else _result(before, True) == _result(own, True)
+    if before is None:
+        return bool(own["generation"] > 1)
+    return _result(before, count=True) == _result(own, count=True)
 
 
 def _result(revision: Revision, count: bool) -> tuple[bool, object]:
+    """What a revision leaves, for comparisons: whether it removes the object, and else its `_asked` fields."""
     return revision["removed"], None if revision["removed"] else _asked(revision, count)
 
 
@@ -191,7 +199,7 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 # --- Polling
 
 OBJECTS_PER_S = 100
-"""A wait for 300 services polls every 3 s, which adds little to their deploy."""
+"""The rate at which a large wait polls its objects. 300 services are polled every 3 s, which adds little load."""
 
 HISTORY_TIMEOUT_S = 2.0
 """The history only selects the output for a report, so it must not hold that report up."""
@@ -199,7 +207,10 @@ HISTORY_TIMEOUT_S = 2.0
 AT_REST = ("Ready", "Stopped")
 
 NOT_YET_STABLE = "checking that it stays up"
-"""A crashing container also looks ready between its start and its exit (W54)."""
+"""The detail of an object that has only just become ready.
+
+A crashing container also looks ready between its start and its exit (W54).
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,11 +235,13 @@ DELETIONS = frozenset({"removed", "freed"})
 
 def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Goal, ...]:
     """A goal for each change that the server reported. `count` marks a pure scaling."""
-    return tuple(Goal(one["key"], one["generation"], one["change"] in DELETIONS, count, own=True) for one in changes)
+    return tuple(
+        Goal(change["key"], change["generation"], change["change"] in DELETIONS, count, own=True) for change in changes
+    )
 
 
 def check_detach(detach: bool, wait: bool) -> None:
-    """Raise Failure if the flags contradict each other."""
+    """Raise CommandError if the flags contradict each other."""
     if detach and wait:
         raise CommandError("--detach cannot be combined with --wait")
 
@@ -245,7 +258,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
     prepared_s = began_s
     client.on_stale = reject_stale  # for the histories too
 
-    def look() -> tuple[dict[str, View], list[Line]]:
+    def read_progress() -> tuple[dict[str, View], list[Line]]:
         views = _views(client)
         waited_s = time.monotonic() - began_s if timeout_s else math.inf
         lines = [
@@ -259,7 +272,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
     with open_progress(quiet) as progress:
         polls = poll(
             client,
-            look,
+            read_progress,
             progress.say,
             _advice(wanted),
             deadline_s=began_s + timeout_s,
@@ -290,6 +303,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
 
 
 def _is_preparing(view: View | None) -> bool:
+    """Whether a deploy is waiting for the backup or restore that precedes it."""
     conditions = view["conditions"] if view and not reconcile_error(view) else ()
     return any(condition["reason"] == "Preparing" for condition in conditions)
 
@@ -301,12 +315,15 @@ def _with_urls(line: Line, urls: UrlWait) -> Line:
 
 
 def poll_pause_s(awaited: int) -> float:
-    """A poll has all objects observed anew. At a fixed rate, that would grow with the square of a deploy's size."""
+    """The pause between polls, which grows with the number of awaited objects.
+
+    A poll has all objects observed anew. At a fixed rate, that would grow with the square of a deploy's size.
+    """
     return max(POLL_S, awaited / OBJECTS_PER_S)
 
 
 def _warn_if_stopped(views: Iterable[View]) -> None:
-    """A stop ends a wait, because only a user can end the stop."""
+    """Warn of stopped objects and services. A stop ends a wait, because only a user can end the stop."""
     for view in views:
         services = "" if view.get("stopped") else " ".join(stopped_services(view))
         if view.get("stopped") or services:
@@ -316,7 +333,10 @@ def _warn_if_stopped(views: Iterable[View]) -> None:
 
 
 def _warn_if_degraded(views: Iterable[View]) -> None:
-    """A service that runs without its data fails no wait, because no deploy can mend that."""
+    """Warn of objects that are Degraded, or whose backups or data need attention.
+
+    A service that runs without its data fails no wait, because no deploy can mend that.
+    """
     for view in views:
         if (state := shown_state(view)).word == "Degraded":
             print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
@@ -332,18 +352,21 @@ def _advice(wanted: Sequence[Goal]) -> str:
 
 
 def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
-    """A first deploy has nothing to go back to, and a degraded service has broken after a successful one."""
+    """The advice after a stack's timeout: wait again, or roll back if that can help.
+
+    A first deploy has nothing to go back to, and a degraded service has broken after a successful one.
+    """
     kind, _, name = line.key.partition("/")
     if kind != "stack" or line.word in {"Ready", "Removing", "RollingBack"}:
         return ""
     view = views[line.key]
     hint = f"\nskep keeps trying. Run `skep wait {line.key}` to wait again"
-    may_go_back = view["generation"] > 1 and all(one["life"] != "degraded" for one in view["members"])
+    may_go_back = view["generation"] > 1 and all(member["life"] != "degraded" for member in view["members"])
     return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
 
 
 def _service_line(service: View) -> Line:
-    """A running service is Checking until skep knows whether the deploy changes it."""
+    """The progress of a stack's service. A running one is Checking until skep knows whether the deploy changes it."""
     life = service["life"]
     running = service["running"]
     wanted = service["wanted"]
@@ -363,7 +386,7 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
     if view["observedGeneration"] < view["generation"]:
         is_routine = line.word in {"Pending", "Removing"} and not reconcile_error(view)
         return [replace(line, ready="-", detail="") if is_routine else line]
-    services = [_service_line(one) for one in view["members"]]
+    services = [_service_line(member) for member in view["members"]]
     is_rolling = line.word == "Progressing" and not _is_preparing(view)
     is_repeated = is_rolling or (line.word == "Removing" and (services or line.detail == line.word))
     return [*services, replace(line, detail="") if is_repeated else line]
@@ -382,7 +405,7 @@ def _with_output(
     def since_s(workload: str) -> float:
         goal = goals_of[workload]
         times = (_released_s(client, goal.key, goal.generation), _released_s(client, f"workload/{workload}", math.inf))
-        return min((one for one in times if one is not None), default=0.0)
+        return min((time_s for time_s in times if time_s is not None), default=0.0)
 
     conditions = ((key, condition) for key in sorted(keys) for condition in views[key]["conditions"])
     notes = [f"{key}: {plain(note['message'])}" for key, note in conditions if note["reason"] == "DataNotRolledBack"]
@@ -391,7 +414,9 @@ def _with_output(
 
 def _troubled(view: View) -> list[str]:
     """The workloads whose output may explain why the object is not ready."""
-    return troubled_services(view) if view["kind"] == "stack" else [view["name"]] if view["kind"] == "workload" else []
+    if view["kind"] == "stack":
+        return troubled_services(view)
+    return [view["name"]] if view["kind"] == "workload" else []
 
 
 def _released_s(client: Client, key: str, generation: float) -> float | None:
@@ -403,7 +428,9 @@ def _released_s(client: Client, key: str, generation: float) -> float | None:
         return None
     kept = [revision for revision in history if revision["generation"] <= generation]
     releases = (
-        own for own, before in pairwise(kept) if _is_release(kept, own) or _result(own, False) != _result(before, False)
+        own
+        for own, before in pairwise(kept)
+        if _is_release(kept, own) or _result(own, count=False) != _result(before, count=False)
     )
     return float(next(releases, kept[-1])["whenSeconds"]) if kept else None
 
@@ -412,8 +439,8 @@ def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> Line
     """A failed line if another change superseded the goal, otherwise None."""
     if not goal.own or view is None:
         return None
-    told = rivals.of(view, goal.generation, count=goal.count, gone=goal.gone)
-    return Line(goal.key, f"{view['ready']}/{view['desired']}", "Replaced", told, failed=True) if told else None
+    cause = rivals.of(view, goal.generation, count=goal.count, gone=goal.gone)
+    return Line(goal.key, f"{view['ready']}/{view['desired']}", "Replaced", cause, failed=True) if cause else None
 
 
 def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
@@ -429,14 +456,14 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
         return _rolled_back(view, undone)
     if failed_line := _stop_failure(goal, view):
         return failed_line
-    as_paused = state.word == "Paused" and goal.count
-    done = (state.word in AT_REST or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
-    done = done and not goal.gone
+    scales_while_paused = state.word == "Paused" and goal.count
+    is_settled = state.word in AT_REST or (scales_while_paused and _is_counted(view))
+    done = is_settled and view["generation"] >= goal.generation and not goal.gone
     ready = f"{view['ready']}/{view['desired']}"
     if done and view["unprovenSeconds"]:
         return Line(goal.key, ready, state.word, NOT_YET_STABLE)
     done = done and view["observedAgeSeconds"] <= waited_s
-    failed = state.final and not (goal.gone or as_paused)
+    failed = state.final and not (goal.gone or scales_while_paused)
     return Line(goal.key, ready, state.word, state.detail, done=done, failed=failed)
 
 
@@ -445,14 +472,17 @@ def _stop_failure(goal: Goal, view: View) -> Line | None:
     ready = f"{view['ready']}/{view['desired']}"
     if goal.stopped is not None and goal.stopped != bool(view["stopped"]):
         return Line(goal.key, ready, "Started" if goal.stopped else "Stopped", plain(view["stopped"]), failed=True)
-    unseen = next((one["message"] for one in view["conditions"] if one["reason"] == "Stopped"), "")
+    unseen = next((condition["message"] for condition in view["conditions"] if condition["reason"] == "Stopped"), "")
     if goal.stopped and view["converged"] and unseen:
         return Line(goal.key, ready, "Stopped", plain(unseen), failed=True)
     return None
 
 
 def _rolled_back(view: View, reason: str) -> Line:
-    """The wait for a stack lasts until its rollback ends, because only then do its services match each other."""
+    """The progress of an object whose change skep has rolled back.
+
+    The wait for a stack lasts until its rollback ends, because only then do its services match each other.
+    """
     state = state_of(view)
     line = Line(view["key"], f"{view['ready']}/{view['desired']}", "RolledBack", reason, failed=True)
     if view["kind"] != "stack" or state.word in AT_REST:
@@ -471,16 +501,19 @@ def _rollback_reason(goal: Goal, view: View) -> str:
     """The reason why skep rolled the awaited change back, if it did. The object may be Ready again (W47)."""
     if not goal.generation < view["generation"] <= view["observedGeneration"]:
         return ""
-    told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
-    return next(told, "")
+    messages = (
+        condition["message"]
+        for condition in view["conditions"]
+        if condition["type"] == "RolledBack" and condition["status"]
+    )
+    return next(messages, "")
 
 
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:
     """Fetch the initial views. Waits briefly for a server that is starting."""
     client.on_stale = reject_stale
-    with suppress(
-        NoServerError, ConnectionLostError, StaleAnswerError, ServerRefusalError
-    ):  # only a second failure is worth a message
+    # Only a second failure is worth a message.
+    with suppress(NoServerError, ConnectionLostError, StaleAnswerError, ServerRefusalError):
         return _views(client)
     return next(poll(client, lambda: _views(client), PlainProgress().say, deadline_s=time.monotonic() + timeout_s))
 
