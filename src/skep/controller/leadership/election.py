@@ -102,6 +102,7 @@ class Election:
             await self._resign()
 
     async def _win(self) -> Term:
+        """Wait until this server has taken the lease, and return its new term."""
         while True:
             with suppress(SkepError):
                 await self.refresh()
@@ -126,7 +127,7 @@ class Election:
         self.term = term
         log.info("leading", term=term.number)
         leading = asyncio.create_task(lead(term), name="lead")
-        others = [asyncio.create_task(one) for one in (self._renew(term), self._expire(term), _wait(term.ended))]
+        others = [asyncio.create_task(work) for work in (self._renew(term), self._expire(term), _wait(term.ended))]
         tasks = [leading, *others]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -144,6 +145,7 @@ class Election:
             _raise_failures(tasks)
 
     async def _expire(self, term: Term) -> None:
+        """Return once the term has run out, even if a renewal hangs."""
         while left_s := term.left_s():
             await self._clock.sleep(max(left_s, 0.001))
 
@@ -189,10 +191,14 @@ class Election:
                 task.cancel()
 
     def _acting_until(self, sent_s: float) -> float:
-        """Counts from before the request was sent. Followers count from after they have read it."""
+        """The monotonic time until which the leader may act after a write of the lease.
+
+        It counts from before the request was sent. Followers count from after they have read it.
+        """
         return sent_s + ACTING_SHARE * self._lease_s
 
     async def _replace(self, lease: Lease) -> None:
+        """Store the lease. Raises ConflictError if the stored one has changed since it was last seen."""
         try:
             await self._call(self._store.replace_lease(self.lease, lease))
         except SkepError as error:
@@ -202,6 +208,7 @@ class Election:
         self._see(lease)
 
     def _see(self, lease: Lease) -> None:
+        """Take in a lease that was just read or written. Any renewal or change of holder resets its age."""
         if (lease.term, lease.renewals) < (self.lease.term, self.lease.renewals):
             self._start_over()
         elif lease.term > self.lease.term and lease.holder not in (None, self.me):
@@ -215,7 +222,10 @@ class Election:
         self.lease = lease
 
     def _start_over(self) -> None:
-        """The store has gone back in time. A leader's caches are void, but it may act until it notices that."""
+        """End the term and sit out one lease, because the store has gone back in time.
+
+        A leader's caches are void, but it may act until it notices that.
+        """
         log.warning("the store was emptied or restored")
         self.went_back = True
         self._not_before_s = self._clock.monotonic_s() + max(self.lease.duration_s, self._lease_s)
@@ -223,6 +233,7 @@ class Election:
             self.term.end("the store was emptied or restored")
 
     def _age_s(self) -> float:
+        """How long ago this server saw the lease change or be renewed."""
         return self._clock.monotonic_s() - self._renewed_s
 
     async def _call(self, call: Awaitable[T]) -> T:
@@ -253,5 +264,8 @@ async def _wait(event: asyncio.Event) -> None:
 def _raise_failures(tasks: "list[asyncio.Task[None]]") -> None:
     """Raise the errors of finished tasks, except those that only say that the term or the store is gone."""
     errors = [error for task in tasks if not task.cancelled() and (error := task.exception())]
-    if errors and (others := BaseExceptionGroup("leading", errors).split((StaleTermError, UnavailableError))[1]):
+    if not errors:
+        return
+    _expected, others = BaseExceptionGroup("leading", errors).split((StaleTermError, UnavailableError))
+    if others:
         raise others

@@ -9,7 +9,11 @@ from skep.ports import Clock, Store, Versioned
 
 
 class Term:
-    """Lasts until `until_s`, which each renewal of the lease moves. A term that has ended never resumes."""
+    """One server's time as the leader.
+
+    It lasts until the monotonic time `until_s`, which each renewal of the lease moves. A term that has ended never
+    resumes.
+    """
 
     def __init__(self, number: int, clock: Clock, until_s: float) -> None:
         self.number = number
@@ -47,7 +51,7 @@ class TermStore:
         self._term = term
 
     async def acquire(self, holder: str) -> int:
-        """The election has started the term already."""
+        """Return the term's number. The election has started the term already."""
         self._term.check()
         return self._term.number
 
@@ -66,10 +70,11 @@ class TermStore:
             await self._store.delete(key, version=version, term=self._term.number)
 
     async def close(self) -> None:
-        """The store stays open for the next term."""
+        """Do nothing: the store stays open for the next term."""
 
     @contextmanager
     def _fenced(self) -> Iterator[None]:
+        """Refuse a write after the term, and end the term if the store refuses it as stale."""
         self._term.check()
         try:
             yield

@@ -11,7 +11,7 @@ CLOCK_CHECK_S = 60.0
 
 
 class Alarm:
-    """A ring is kept until the next `wait`."""
+    """An interruptible sleep. A ring while nobody waits ends the next `wait`."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -22,7 +22,7 @@ class Alarm:
         self._rung.set()
 
     async def wait(self, until_s: float = math.inf) -> None:
-        """This may return before the wall time `until_s`."""
+        """Sleep until the alarm rings, or at most until the wall time `until_s`. This may also return earlier."""
         left_s = min(CLOCK_CHECK_S, max(0.001, until_s - self._clock.wall_s()))
         with suppress(TimeoutError):
             async with asyncio.timeout(left_s if until_s < math.inf else None):

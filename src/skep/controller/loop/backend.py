@@ -13,7 +13,12 @@ from skep.store.documents import SpecDocument
 
 @dataclass(frozen=True, slots=True)
 class DrainScope:
-    """A group's Swarm, if any. `beside`: the other groups in it. `drain_wait_s`: the drain timeout."""
+    """The groups among which only one machine may be drained at a time: those of one Swarm.
+
+    cluster: the group's Swarm, or "" if it has none.
+    beside: the other groups in that Swarm.
+    drain_wait_s: the drain timeout.
+    """
 
     cluster: str = ""
     beside: tuple[Key, ...] = ()
@@ -21,6 +26,7 @@ class DrainScope:
 
 
 ALONE = DrainScope()
+"""The scope of an object that shares no Swarm with other groups."""
 
 
 @dataclass(frozen=True, slots=True)

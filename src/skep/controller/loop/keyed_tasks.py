@@ -15,9 +15,10 @@ async def _retry(work: object, error: str) -> float:
 
 
 class KeyedTasks(Generic[Work]):
-    """`step` returns the pause before the next step, or None at the end.
+    """Runs one task for each key, which calls `step` until the key's work is done.
 
-    After an error, `recover` gets its text for users, and returns the pause. `name` and the keys appear in problems.
+    `step` returns the pause in seconds before the next step, or None at the end. After an error, `recover` gets its
+    text for users, and returns the pause. `name` and the keys appear in problems.
     """
 
     def __init__(
@@ -34,6 +35,7 @@ class KeyedTasks(Generic[Work]):
         self._running: dict[str, tuple[Work, asyncio.Event]] = {}
 
     def get(self, key: str) -> Work | None:
+        """The work that the key's task is running, or None if it has no task."""
         return self._running[key][0] if key in self._running else None
 
     def start(self, key: str, work: Work) -> None:
@@ -47,6 +49,7 @@ class KeyedTasks(Generic[Work]):
             self._running[key][1].set()
 
     async def _follow(self, key: str) -> None:
+        """Take steps until the work is done. A wake-up during the last step causes another one."""
         work, woken = self._running[key]
         try:
             while True:
@@ -62,6 +65,7 @@ class KeyedTasks(Generic[Work]):
             del self._running[key]
 
     async def _attempt(self, key: str, work: Work) -> float | None:
+        """Take one step, and return the pause after it. Code below a `with` runs only after a caught error."""
         with self._supervisor.guard(self._name, key) as attempt:
             return await self._step(work)
         with Attempt(attempt.on_error):  # its success does not end the failure

@@ -20,10 +20,13 @@ LATE_S = 120.0
 """How long after a hand-over a former leader's call is expected to arrive."""
 
 LATE_PATH = "late/"
-"""Marks an object until one term has lasted for LATE_S. The next leader may complete its actions and then fail too."""
+"""The store's prefix for the marks of objects that may get a late call.
+
+A mark stays until one term has lasted for LATE_S: the next leader may complete the actions and then fail too.
+"""
 
 _CREATING = (ActionKind.CREATE, ActionKind.UPDATE)
-"""An update may create a canary, or create its service again."""
+"""The actions that can create a member. An update may create a canary, or create its service again."""
 
 
 class LateCalls:
@@ -35,7 +38,7 @@ class LateCalls:
         self._paths: set[str] = set()
 
     async def begin(self, documents: Sequence[SpecDocument], records: RecordRepository) -> None:
-        """Mark the objects. Call this before the first reconcile."""
+        """Mark the objects that may have creations in flight. Call this before the first reconcile."""
         self._paths = {stored.key for stored in await self._store.list(LATE_PATH)}
         busy = {f"{LATE_PATH}{d.key}" for d in documents if _may_be_creating(d, await records.glance(d.key))}
         await asyncio.gather(*(self._store.put(path, b"1") for path in sorted(busy - self._paths)))
@@ -57,7 +60,7 @@ class LateCalls:
 
 
 def _may_be_creating(document: SpecDocument, record: Record) -> bool:
-    """A stack has no ledger. It creates its networks, configs and secrets during a deploy."""
     if document.key.kind is Kind.STACK:
+        # A stack has no ledger. It creates its networks, configs and secrets during a deploy.
         return record.settled != document.generation
     return any(entry.kind in _CREATING for entry in record.ledger.entries)

@@ -1,4 +1,4 @@
-"""What the reconcile loop knows of each object. All parts outside the loop ask here."""
+"""Gives the parts outside the reconcile loop each object's stored record and the result of its last reconcile."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -34,9 +34,10 @@ class KeyState:
 
 
 class Observations:
-    """The records and reconcilers exist only once a term has begun. Until then, queries raise UnavailableError.
+    """The one way in to the records and the reconcilers.
 
-    `ready` is set while the loop runs. A follower has reconcilers that never run, and `is_standing_by`.
+    Both exist only once a term of leadership has begun. Until then, queries raise UnavailableError.
+    `ready` is set while the loop runs. A follower has reconcilers that never run, and sets `is_standing_by`.
     """
 
     def __init__(self, catalog: SpecCatalog, wakeups: Wakeups, clock: Clock, fence: Fence = no_fence) -> None:
@@ -115,10 +116,11 @@ class Observations:
         return seen.differs_from_backup or any(n.kind is NoteKind.REVISION_FAILED for n in seen.plan.notes)
 
     def keys_on(self, cluster: str) -> tuple[Key, ...]:
+        """The keys that were last seen on this cluster, and those without a known cluster."""
         return tuple(key for reconciler in self._reconcilers.values() for key in reconciler.keys_on(cluster))
 
     def recent_losses(self) -> Mapping[str, float]:
-        """When each cluster last lost a machine."""
+        """The clusters that have just lost a machine, each with the seconds until its Swarm must have noticed."""
         return self.reconciler(Kind.GROUP).recent_losses()
 
     def drains(self) -> Drains:
@@ -135,6 +137,7 @@ class Observations:
     # --- Fresh observations
 
     async def seen_fresh(self, key: Key) -> LastReconcile | None:
+        """Like `seen`, after a `refresh` of the key."""
         await self.refresh(key)
         return self.seen(key)
 
@@ -142,7 +145,7 @@ class Observations:
         """Reconcile the keys whose observations are stale, and wait up to FRESH_S for the results."""
         if not self.is_ready():
             return
-        owned = [one.key for key in keys for one in await self.owned_by(key)]
+        owned = [workload.key for key in keys for workload in await self.owned_by(key)]
         old = [key for key in (*keys, *owned) if key.kind in self._reconcilers and self._is_stale(key)]
         if len(old) >= TOGETHER_MIN:
             self._wakeups.wake_together(old)

@@ -59,7 +59,10 @@ from skep.store.documents import SpecDocument
 from skep.system.logs import log
 
 CREATION_POLL_S = 10.0
-"""A service whose request is still on its way has no tasks to watch. In a large deploy, hundreds wait like that."""
+"""The polling interval for a service that is still being created.
+
+It has no tasks to watch while its request is on its way. In a large deploy, hundreds wait like that.
+"""
 
 AUTHOR = "skep"
 """The author of automatic rollbacks and pauses."""
@@ -68,7 +71,10 @@ OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reas
 """Reasons for actions that a restored spec would cause if it is older than the members."""
 
 LOSS_NOTICED_S = 20.0
-"""A Swarm lists the tasks of a dead node as running until it has missed three heartbeats, 5 s apart."""
+"""How long a Swarm may take to notice a dead node.
+
+It lists the node's tasks as running until it has missed three heartbeats, 5 s apart.
+"""
 
 
 # --- Background actions
@@ -94,6 +100,7 @@ class Actions:
             self._running.setdefault(key, set()).add(request)
 
     def running(self, key: Key) -> frozenset[str]:
+        """Return the request IDs of the key's running actions."""
         return frozenset(self._running.get(key, ()))
 
     def made(self, key: Key, request: str) -> None:
@@ -117,6 +124,7 @@ class Actions:
             del self._outcomes[key]
 
     async def _run(self, key: Key, request: str, act: Callable[[], Awaitable[None]]) -> None:
+        """Run one action, keep its outcome, and wake the key. The fence raises if this server no longer leads."""
         error: Exception | None = None
         try:
             self._fence()
@@ -147,6 +155,7 @@ def failure_response(document: SpecDocument, record: Record, desired: Desired) -
     if record.settled == document.generation:
         return ""
     spec = settled_spec(document, record)
+    # `spec` is the settled template: the last one that all members followed.
     is_new = spec is not None and (spec != document.spec or has_tag_moved(record))
     if desired.in_place and spec is not None and not is_new and not is_automatic(document):
         return ""
@@ -271,7 +280,10 @@ class ReconcileResult:
 
 
 class Reconciler:
-    """Reconciles the objects of one backend. The caller must run only one reconcile per key at a time (W2)."""
+    """Reconciles the objects of one backend. The caller must run only one reconcile per key at a time (W2).
+
+    `lingers` says why a deleted object must stay although it has no members, or returns "".
+    """
 
     def __init__(
         self,
@@ -284,7 +296,6 @@ class Reconciler:
         rng: random.Random,
         lingers: Callable[[Key], str] = lambda key: "",
     ) -> None:
-        """`lingers` says why a deleted object must stay although it has no members, or returns ""."""
         self._backend = backend
         self._catalog = catalog
         self._records = records
@@ -311,6 +322,7 @@ class Reconciler:
         return self._errors.get(key, "")
 
     def seen(self, key: Key) -> LastReconcile | None:
+        """Return the result of the key's last reconcile, or None before the first."""
         return self._seen.get(key)
 
     def recent_losses(self) -> Mapping[str, float]:
@@ -325,7 +337,8 @@ class Reconciler:
             return
         running = {m.id for m in listed.members if m.life is Life.RUNNING}
         handled = {entry.member for entry in resolved.record.ledger.entries}
-        if {m.id for m in seen.observed.members if m.life is Life.RUNNING} - running - handled:
+        ran_before = {m.id for m in seen.observed.members if m.life is Life.RUNNING}
+        if ran_before - running - handled:
             self._lost_s[resolved.cluster] = self._clock.monotonic_s()
 
     def _last_observation(self, key: Key) -> tuple[Desired, Observed] | None:
@@ -340,14 +353,14 @@ class Reconciler:
         """Reconcile the key once. Even if this raises SkepError, every started action is in the ledger."""
         try:
             async with self.hold(key):
-                turn = await self._reconcile(key)
+                result = await self._reconcile(key)
         except SkepError as error:
             self._errors[key] = str(error)
             if not isinstance(error, StaleTermError):  # the new leader numbers the events now
                 await self._event_log.flush()
             raise
         had_error = self._errors.pop(key, None) is not None
-        return replace(turn, rested=turn.rested and not had_error)
+        return replace(result, rested=result.rested and not had_error)
 
     async def _reconcile(self, key: Key) -> ReconcileResult:
         """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
@@ -357,8 +370,9 @@ class Reconciler:
             return await self._clean_up_freed(key)
         record = await self._records.read(key)
         if record.ledger.entries or self._actions.running(key) or self._actions.outcomes(key):
-            rounds.leave()
-        with (hidden := self._catalog.hidden_values(key)).removed_from_errors():
+            rounds.leave()  # a shared listing may be older than these actions
+        hidden = self._catalog.hidden_values(key)
+        with hidden.removed_from_errors():
             resolved = await self._backend.resolve(document, record, world)
             desired = resolved.desired
             record = resolved.record
@@ -380,14 +394,14 @@ class Reconciler:
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
         desired = remaining(desired, observed, settled.ledger)
         if document.removed and is_deletion_done(observed, settled.ledger):
-            if not (why := resolved.lingers or self._lingers(key)):
+            why = resolved.lingers or self._lingers(key)
+            if not why:
                 return await self._finish_deletion(document, world)
             desired = replace(desired, hold_removal=why)
         differs = await self._differs_from_backup(document, desired, observed, settled.ledger)
         if differs:
-            desired = replace(
-                desired, hold=backup_hold(Key(Kind.STACK, document.owner.stack) if document.owner else key)
-            )
+            applied_as = Key(Kind.STACK, document.owner.stack) if document.owner else key
+            desired = replace(desired, hold=backup_hold(applied_as))
         failed = not differs and why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._event_log.flush()
@@ -421,10 +435,11 @@ class Reconciler:
             raise
         for crash in crashes:
             self._event_log.report(key, "Ended", f"{crash.replica}: {crash.error}")
-        for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
+        for event in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
             was_stopped = any(condition.reason in (STOPPING, STOPPED, HALTED) for condition in record.conditions)
             is_asked = was_stopped or updated.observed_generation != record.observed_generation
-            self._event_log.report(key, one.reason, one.message, is_expected=is_asked and one.reason == "Unavailable")
+            is_expected = is_asked and event.reason == "Unavailable"
+            self._event_log.report(key, event.reason, event.message, is_expected=is_expected)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
@@ -462,11 +477,13 @@ class Reconciler:
             return False
         if before.running or before.outcomes or resolved.desired.removed or resolved.record.crashes.is_frequent:
             return False
-        tracked = resolved.record.ledger
-        known = (last.desired, last.record, last.listed)
-        return not tracked.entries and not tracked.failures and known == (resolved.desired, resolved.record, listed)
+        ledger = resolved.record.ledger
+        if ledger.entries or ledger.failures:
+            return False
+        return (last.desired, last.record, last.listed) == (resolved.desired, resolved.record, listed)
 
     def _note_unchanged(self, resolved: Resolved) -> None:
+        """Renew the time of an idle key's last reconcile, and keep its observation and plan."""
         key = resolved.desired.key
         now_s = self._clock.monotonic_s()
         self._health_timers.unchanged(key, now_s)
@@ -482,9 +499,9 @@ class Reconciler:
         """Return the observation with health durations, the updated ledger, and the requests that are settled."""
         outcomes = before.outcomes
         observed = self._health_timers.timed(desired, listed, before.at_s)
-        sight = Observation(desired, observed, before.at_s, before.running, outcomes)
+        observation = Observation(desired, observed, before.at_s, before.running, outcomes)
         ledger = ledgers.advance(ledger, self._actions.phases(desired.key))
-        settled = ledgers.settle(ledger, sight, self._clock.monotonic_s(), self._rng.random())
+        settled = ledgers.settle(ledger, observation, self._clock.monotonic_s(), self._rng.random())
         awaited = {e.request for e in settled.ledger.entries if e.phase is Phase.AWAITED}
         return observed, settled, set(outcomes) - awaited
 
@@ -515,6 +532,7 @@ class Reconciler:
         return ReconcileResult(over=True)
 
     def _drop(self, key: Key) -> None:
+        """Forget all that is kept in memory about the key."""
         self._seen.pop(key, None)
         self._last_inputs.pop(key, None)
         self._errors.pop(key, None)
@@ -615,14 +633,14 @@ class Reconciler:
         self._actions.start(key, entry.request, act)
 
     async def look_up(self, spec: WorkloadSpec) -> Record:
-        """The record that resolving the tag of `spec` again would give. Stores nothing."""
+        """Return the record that resolving the image tag of `spec` again would give. Stores nothing."""
         before = await self._catalog.get(spec.key)
         world = await self._catalog.list(Kind.GROUP)
         asked = next_document(
             spec.key, to_json(spec), before, uid="", adopt=bool(before and before.adopt), resolve=True
         )
         owner = before.owner if before and not before.removed else None
-        asked = replace(asked, owner=owner and replace(owner, image=None))
+        asked = replace(asked, owner=replace(owner, image=None) if owner else None)
         return (await self._backend.resolve(asked, await self._records.glance(spec.key), world)).record
 
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
@@ -666,6 +684,7 @@ def _sooner(one_s: float | None, other_s: float | None) -> float | None:
 
 
 def _newest_ms(observed: Observed) -> int:
+    """The time of the newest spec that any member was made from, or 0."""
     return max((member.spec_ms for member in observed.members), default=0)
 
 
@@ -675,6 +694,7 @@ def _keeps_members(action: Action, desired: Desired) -> bool:
 
 
 def _may_revert(action: Action, desired: Desired) -> bool:
+    """Whether the action could undo a change that is newer than the stored spec."""
     if action.kind is ActionKind.ADOPT and desired.stack:
         return True
     return action.reason in OLDER_SPEC or action.host not in (None, HostChange.ADOPT)
@@ -689,6 +709,7 @@ def backup_hold(key: Key) -> str:
 
 
 async def _perform(resolved: Resolved, member: Member, entry: Entry, advance: Advance) -> None:
+    """Call the actuator's method for the entry's kind of action."""
     actuator = resolved.actuator
     desired = resolved.desired
     match entry.kind:
@@ -716,16 +737,16 @@ AFTER_DRAIN_S = 60.0
 """Time allowed after a drain to leave the Swarm and destroy the machine. Other groups then stop waiting."""
 
 
-Look = Callable[[Key], tuple[Desired, Observed] | None]
+LastObservation = Callable[[Key], tuple[Desired, Observed] | None]
 """Returns a key's last observation, or None if this process has made none."""
 
 
 class Drains:
     """Serialises planning among the groups of a Swarm, so that no two start a drain at once."""
 
-    def __init__(self, records: RecordRepository, look: Look, clock: Clock) -> None:
+    def __init__(self, records: RecordRepository, look: LastObservation, clock: Clock) -> None:
         self._records = records
-        self._look = look
+        self._last_observation_of = look
         self._clock = clock
         self._turns: dict[str, asyncio.Lock] = {}
         self.requested: set[str] = set()
@@ -755,8 +776,9 @@ class Drains:
         )
 
     async def _is_away(self, key: Key, drain_wait_s: float) -> bool:
+        """Whether the group has a machine that is being drained, or a missing one that is on its way."""
         ledger = (await self._records.read(key)).ledger
-        seen = self._look(key)
+        seen = self._last_observation_of(key)
         wall_s = self._clock.wall_s()
         if _is_under_way(ledger, ActionKind.DRAIN, wall_s, drain_wait_s + AFTER_DRAIN_S):
             return True

@@ -18,7 +18,8 @@ from skep.ports import Engine
 T = TypeVar("T")
 
 PAGE = 200
-"""Workloads that share one listing of a Swarm. Decoding the tasks of all at once would block the event loop."""
+"""The most workloads that share one listing of a Swarm. Decoding the tasks of all at once would block the event loop.
+"""
 
 
 class Round:
@@ -50,7 +51,7 @@ class Round:
                 return await read()
 
             context = copy_context()
-            context.run(leave)
+            context.run(leave)  # the shared read itself runs outside the round
             task = asyncio.create_task(run(), name="shared read", context=context)
             self._reads[what] = task
             task.add_done_callback(lambda done: done.cancelled() or done.exception())  # all waiters may be gone
@@ -62,8 +63,8 @@ class Round:
 
 
 def _split(names: Sequence[str]) -> list[Sequence[str]]:
-    """Pages of equal size, so that no name is left alone."""
-    count = -(-len(names) // PAGE)
+    """Split the names into pages of equal size, so that no name is left alone."""
+    count = -(-len(names) // PAGE)  # rounded up
     return [names[len(names) * n // count : len(names) * (n + 1) // count] for n in range(count)]
 
 
@@ -88,4 +89,7 @@ def current() -> Round | None:
 async def shared(engine: Engine, read: Callable[[], Awaitable[T]]) -> T:
     """Call a method of the engine that takes no arguments, once in a round."""
     round = current()
-    return await (read() if round is None else round.once((engine.endpoint, getattr(read, "__func__", read)), read))
+    if round is None:
+        return await read()
+    method = getattr(read, "__func__", read)  # the same for all clients of the endpoint
+    return await round.once((engine.endpoint, method), read)

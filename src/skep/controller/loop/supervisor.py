@@ -1,6 +1,7 @@
-"""Gives all background work one answer to an error: the server stays up, and the step is retried.
+"""Runs all background work, with one answer to an error: the server stays up, and the step is retried.
 
-A step that keeps failing becomes a problem. Only the loss of the term ends the work. `keyed_tasks.py` builds on this.
+A step that keeps failing becomes a problem. Only the loss of the term, this server's time as the leader, ends the
+work. `keyed_tasks.py` builds on this.
 """
 
 import asyncio
@@ -20,9 +21,9 @@ from skep.system.logs import log
 
 RETRY_S = 5.0
 
+# A restarted task has recovered once it has run twice as long as before its crash, within these limits.
 STABLE_MIN_S = 60.0
 STABLE_MAX_S = 3600.0
-"""A restarted task has recovered once it has run twice as long as before its crash, within these limits."""
 
 MESSAGE_MAX = 1000
 
@@ -31,7 +32,10 @@ UNEXPECTED = "background work failed with an unexpected error"
 
 @dataclass(slots=True)
 class Attempt:
-    """Catches the error of one step, unless the term is lost. `error` is then its text for users."""
+    """A context manager that catches the error of one step, unless the term is lost.
+
+    After a failure, `error` is its text for users.
+    """
 
     on_error: Callable[[BaseException], str]
     on_success: Callable[[], None] = lambda: None
@@ -49,10 +53,12 @@ class Attempt:
 
 
 class Supervisor:
-    """A `task` names a kind of work for users, such as "job schedules". A `subject` is one of its objects.
+    """Starts background tasks, retries their failed steps, and reports lasting failures as problems.
+
+    A `task` names a kind of work for users, such as "job schedules". A `subject` is one of its objects.
 
     `has_outage` says whether a problem reports something as unreachable. Calls without a response are then no news.
-    `listeners` are called after each change of `problems`, which go by task.
+    `listeners` are called after each change of `problems`, which holds at most one problem for each task.
     """
 
     def __init__(self, clock: Clock, controller: str) -> None:
@@ -68,7 +74,7 @@ class Supervisor:
 
     @asynccontextmanager
     async def term(self) -> AsyncIterator[asyncio.TaskGroup]:
-        """Tasks can be started until the block and all tasks have ended."""
+        """Open the task group of a term. Tasks can be started until the block and all tasks have ended."""
         try:
             async with asyncio.TaskGroup() as self._group:
                 yield self._group
@@ -107,14 +113,20 @@ class Supervisor:
             while True:
                 with self.guard(task, subject) as attempt:
                     wake_s = await step()
-                await (self._clock.sleep(RETRY_S) if attempt.error else alarm.wait(wake_s))
+                if attempt.error:
+                    await self._clock.sleep(RETRY_S)
+                else:
+                    await alarm.wait(wake_s)
 
         self.spawn(task, repeat)
 
     # --- Steps
 
     def guard(self, task: str, subject: str | None = "") -> Attempt:
-        """The caller must repeat a step that has failed, or `forget` it. None stands for the task as a whole."""
+        """Return a context manager that catches and records the error of one step.
+
+        The caller must repeat a step that has failed, or `forget` it. The subject None stands for the task as a whole.
+        """
         return Attempt(partial(self._note, task, subject), partial(self.forget, task, subject))
 
     def failing(self, task: str) -> Collection[str | None]:
@@ -122,11 +134,15 @@ class Supervisor:
         return self._failures.get(task, {}).keys()
 
     def forget(self, task: str, subject: str | None) -> None:
+        """Clear the failure of a subject that has succeeded, or needs no further step."""
         if self._failures.get(task, {}).pop(subject, None):
             self._report(task)
 
     def _note(self, task: str, subject: str | None, error: BaseException) -> str:
-        """Log the first error in a row. The text of an unexpected one may hold secrets, so only its type is shown."""
+        """Record a failure, and return its text for users. Only the first error in a row is logged.
+
+        The text of an unexpected error may hold secrets, so only its type is shown.
+        """
         is_bug = not isinstance(error, SkepError | TimeoutError)
         failures = self._failures.setdefault(task, {})
         text = f"internal error ({type(error).__name__}); the log has the details" if is_bug else str(error)
@@ -138,7 +154,8 @@ class Supervisor:
         elif before is None and not isinstance(error, NotReadyError):
             log.warning("background work will be retried", task=task, subject=subject or "", error=text)
         if not self._is_waiting(error):
-            since_s, attempts = (before.since_s, before.attempts) if before and before.attempts else (now_s, 0)
+            attempts = before.attempts if before else 0
+            since_s = before.since_s if before and attempts else now_s
             failures[subject] = TaskFailure(subject or "", text, is_bug, since_s, now_s, attempts + 1)
         elif not (before and before.is_lasting):  # only a success ends a problem
             failures[subject] = TaskFailure(subject or "", text, is_bug, now_s, now_s, 0)
@@ -146,10 +163,12 @@ class Supervisor:
         return text
 
     def _is_waiting(self, error: BaseException) -> bool:
+        """Whether the error only means waiting, for a dependency or a known outage. It does not count as an attempt."""
         is_unanswered = isinstance(error, UnavailableError | TimeoutError)
         return isinstance(error, NotReadyError) or (is_unanswered and self.has_outage())
 
     def _report(self, task: str) -> None:
+        """Update the task's problem, and call the listeners if it has changed."""
         before = self.problems.pop(task, None)
         since_s = before.since_s if before else self._clock.wall_s()
         if problem := task_problem(self._controller, task, self._failures[task].values(), since_s):

@@ -6,7 +6,7 @@ from typing import Any
 
 
 def start_task(group: asyncio.TaskGroup, work: Coroutine[Any, Any, None], name: str) -> bool:
-    """Returns False if the group is ending. The next leader finds the work in the store."""
+    """Start the work. Returns False if the group is ending: the next leader finds the work in the store."""
     try:
         group.create_task(work, name=name)
     except RuntimeError:  # a group has no other way to tell

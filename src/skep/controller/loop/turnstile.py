@@ -22,10 +22,12 @@ class Turnstile:
             self._turning = True
             loop.call_soon(self._turn)
             return
-        self._queue.append(waiting := loop.create_future())
+        waiting = loop.create_future()
+        self._queue.append(waiting)
         await waiting
 
     def _turn(self) -> None:
+        """Admit the next waiter that was not cancelled, and turn again in the next iteration."""
         while self._queue:
             waiting = self._queue.popleft()
             if not waiting.done():

@@ -26,6 +26,7 @@ class Wakeups:
         keys_on: Callable[[str], tuple[Key, ...]],
         wake_together: Callable[[Sequence[Key]], None] | None = None,
     ) -> None:
+        """Forward the wake-ups to these functions, until `detach`. `keys_on` returns the keys of a cluster."""
         self._wake = wake
         self._keys_on = keys_on
         self._wake_together = wake_together

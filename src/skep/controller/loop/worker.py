@@ -22,24 +22,21 @@ from skep.model.spec import Key, Kind
 from skep.ports import Clock
 from skep.system.logs import log
 
+# Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.
+# Within them, the pause is as long as the reconcile took, so a busy key leaves half of the time to others.
 PAUSE_MIN_S = 0.001
 PAUSE_MAX_S = 0.02
-"""Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.
 
-Within them, the pause is as long as the reconcile took, so a busy key leaves half of the time to others.
-"""
-
+# The back-off after a failed reconcile doubles from base to cap. A resync may retry sooner (W3).
 ERROR_BASE_S = 0.005
 ERROR_CAP_S = 1000.0
-"""The back-off after a failed reconcile doubles from base to cap. A resync may retry sooner (W3)."""
 
 RESYNC_JITTER = 0.1
 """The resync interval varies by ±10 % (W6)."""
 
-
+# The retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3).
 RETRIES_PER_S = 10.0
 RETRY_BURST = 100
-"""Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
 
 
 class CachedViews(Protocol):
@@ -67,7 +64,11 @@ class RetryLimiter:
 
 @dataclass(slots=True)
 class _Worker:
-    """`round`: the round of the next reconcile. `is_alone`: a reconcile outside a round is due or running."""
+    """The wake-up state of one key's task.
+
+    round: the round whose reads the next reconcile shares, if any (`rounds.py`).
+    is_alone: a reconcile outside a round is due or running.
+    """
 
     woken: asyncio.Event
     round: rounds.Round | None = None
@@ -81,7 +82,7 @@ class KeyReconciler(Protocol):
 
 
 class WorkerPool:
-    """Runs the workers for all objects of one kind."""
+    """Runs the workers for all objects of one kind. `cluster_of` returns the cluster that holds a key's members."""
 
     def __init__(
         self,
@@ -94,7 +95,6 @@ class WorkerPool:
         view_cache: CachedViews,
         cluster_of: Callable[[Key], str] = lambda key: "",
     ) -> None:
-        """`cluster_of` returns the cluster that holds a key's members."""
         self._cluster_of = cluster_of
         self._kind = kind
         self._reconciler = reconciler
@@ -161,25 +161,26 @@ class WorkerPool:
             woken.clear()
             began_s = self._clock.monotonic_s()
             rounds.join(worker.round)
-            worker.round, worker.is_alone = None, worker.round is None
-            turn, errors = await self._reconcile(key, errors)
+            worker.is_alone = worker.round is None
+            worker.round = None
+            result, errors = await self._reconcile(key, errors)
             rounds.leave()
             worker.is_alone = woken.is_set() and worker.round is None
-            self._update_view(key, turn)
-            if turn.over and not woken.is_set():
+            self._update_view(key, result)
+            if result.over and not woken.is_set():
                 del self._workers[key]
                 return
             took_s = self._clock.monotonic_s() - began_s
-            await self._clock.sleep(max(min(took_s, PAUSE_MAX_S), PAUSE_MIN_S, turn.pause_s))
-            if turn.recheck_after_s is None:  # the resync wakes it
+            await self._clock.sleep(max(min(took_s, PAUSE_MAX_S), PAUSE_MIN_S, result.pause_s))
+            if result.recheck_after_s is None:  # the resync wakes it
                 await woken.wait()
             else:
-                await self._wait(woken, turn.recheck_after_s)
+                await self._wait(woken, result.recheck_after_s)
 
-    def _update_view(self, key: Key, turn: ReconcileResult) -> None:
-        if turn.over:
+    def _update_view(self, key: Key, result: ReconcileResult) -> None:
+        if result.over:
             self._view_cache.gone(key)
-        elif turn.rested:
+        elif result.rested:
             self._view_cache.looked(key, self._clock.monotonic_s())
         else:
             self._view_cache.changed(key)
