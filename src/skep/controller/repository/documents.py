@@ -53,7 +53,9 @@ class Documents(Generic[T]):
         await self.change(name, lambda _: document)
 
     async def update(self, name: str, empty: T, change: Callable[[T], T]) -> tuple[T, T]:
-        """Like `change`, but `empty` stands for a missing document. It is created only if it changes."""
+        """Like `change`, but `empty` stands for a missing document. A missing one is created only if `change` alters
+        it.
+        """
 
         def changed(before: T | None) -> T | None:
             after = change(before or empty)
@@ -69,7 +71,8 @@ class Documents(Generic[T]):
         async with self._locks.setdefault(name, asyncio.Lock()):
             stored = await self._store.get(self._prefix + name)
             before = self._read(name, stored)
-            if (after := change(before)) != before or even_if_equal:
+            after = change(before)
+            if after != before or even_if_equal:
                 try:
                     version = await self._write(name, after, stored.version if stored else 0)
                 except SkepError:
@@ -80,12 +83,14 @@ class Documents(Generic[T]):
             return before, after
 
     async def _write(self, name: str, document: T | None, version: int) -> int:
+        """Write or delete the document if it is still at `version`. Returns the new version, or 0 after a deletion."""
         if document is None:
             await self._store.delete(self._prefix + name, version=version or None, term=self._store.term)
             return 0
         return await self._store.put(self._prefix + name, encode(document), version=version, term=self._store.term)
 
     def _read(self, name: str, stored: Versioned | None) -> T | None:
+        """Update the cache from what the store returned, and return the document. Each version is decoded once."""
         if stored is None:
             self._note(name, 0, None)
         elif self._versions.get(name) != stored.version:
@@ -103,6 +108,7 @@ class Documents(Generic[T]):
             return None
 
     def _note(self, name: str, version: int, document: T | None) -> None:
+        """Update the cache, and call the listeners if the document has changed. Version 0 means that none is stored."""
         if version:
             self._versions[name] = version
         else:

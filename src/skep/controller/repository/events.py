@@ -19,9 +19,15 @@ BATCH = 100
 """Events written concurrently, so that the store can commit them together."""
 
 
-TROUBLE = frozenset(
-    {"Failed", "Ended", "Unavailable", "NeedsYou", "UnderWay", "ProgressDeadlineExceeded", "RevisionFailed"}
-    | {
+WARNING_REASONS = frozenset(
+    {
+        "Failed",
+        "Ended",
+        "Unavailable",
+        "NeedsYou",
+        "UnderWay",
+        "ProgressDeadlineExceeded",
+        "RevisionFailed",
         "RollRefused",
         "RolledBack",
         "DeployFailed",
@@ -61,6 +67,7 @@ class EventLog:
             self._loaded_path = stored.key
 
     def say(self, key: Key | str, reason: str, message: str) -> Event:
+        """Record an event without logging it. The next `flush` stores it."""
         event = Event(self._next, self._clock.wall_s(), str(key), reason, shortened(message, MESSAGE_MAX))
         self._next += 1
         self._events.append(event)
@@ -70,7 +77,7 @@ class EventLog:
     def report(self, key: Key | str, reason: str, message: str, *, is_expected: bool = False) -> None:
         """Record an event and log it. `say` is for callers that write a log line of their own."""
         event = self.say(key, reason, message)
-        write = log.warning if reason in TROUBLE and not is_expected else log.info
+        write = log.warning if reason in WARNING_REASONS and not is_expected else log.info
         write("news", key=event.key, reason=reason, text=event.message)
 
     async def announce(self, key: str, reason: str, message: str) -> None:
@@ -89,7 +96,8 @@ class EventLog:
         try:
             while batch := list(islice(self._unwritten, BATCH)):
                 answers = await asyncio.gather(*map(self._write, batch), return_exceptions=True)
-                if error := next((answer for answer in answers if answer is not None), None):
+                error = next((answer for answer in answers if answer is not None), None)
+                if error:
                     raise error
                 while self._unwritten and self._unwritten[0].seq <= batch[-1].seq:
                     self._unwritten.popleft()

@@ -1,4 +1,8 @@
-"""Pins the image tag of a revision to a digest, and decides when to resolve it again (W40)."""
+"""Pins the image tag of a revision to a digest, and decides when to resolve it again (W40).
+
+The pin is stored in the workload's record, so all replicas run one image even if the tag moves. The *settled*
+image is that of the last completed rollout. `held` are the copies of an image that engines have locally.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -16,7 +20,7 @@ from skep.store.documents import SpecDocument
 
 T = TypeVar("T")
 
-PLATFORMS_PATIENCE_S = 5.0
+PLATFORMS_TIMEOUT_S = 5.0
 
 FindAlias = Callable[[], Awaitable[str]]
 """Returns the alias under which all nodes hold a workload's image, or "" (group_images.py)."""
@@ -53,8 +57,9 @@ async def answer_of(lookup: Awaitable[T]) -> T | RegistryError:
 def unresolved(image: str, error: RegistryError | None, running: str, held: Sequence[Image]) -> Unresolved | None:
     """Describe a lookup that gave no digest. Without `error`, the tag is missing. None if the image is a local one."""
     provided = was_provided(running, image)
-    is_built = any(one.is_built for one in held)
-    if is_id(image) or "@" in image or (not provided and (is_built or (held and error is None))):
+    is_built = any(copy.is_built for copy in held)
+    is_local = not provided and (is_built or (held and error is None))
+    if is_id(image) or "@" in image or is_local:
         return None
     if error is None:
         message = f"{registry_host(image)} has no image {image}"
@@ -65,30 +70,33 @@ def unresolved(image: str, error: RegistryError | None, running: str, held: Sequ
 
 
 def pin(
-    document: SpecDocument, record: Record, image: str, told: str | RegistryError | None, held: Sequence[Image]
+    document: SpecDocument, record: Record, image: str, answer: str | RegistryError | None, held: Sequence[Image]
 ) -> Record:
     """Return the record with the tag `image` pinned.
 
-    `told` is the reference from a registry or the engines, or the failure of the lookup. Without a digest, containers
+    `answer` is the reference from a registry or the engines, or the failure of the lookup. Without a digest, containers
     use the tag itself. When resolved again, a rebuilt local image is pinned by its ID if all copies in `held` agree.
     Otherwise the pin stays.
     """
-    ids = {one.id for one in held}
+    ids = {copy.id for copy in held}
     id = ids.pop() if len(ids) == 1 else ""
-    failure = None if isinstance(told, str) else unresolved(image, told, record.image, held)
+    failure = None if isinstance(answer, str) else unresolved(image, answer, record.image, held)
     done = replace(record, image_spec=image, resolved=document.resolve, unresolved=failure)
-    if isinstance(told, str) and "@" in told:
-        return _with_digest(done, told)
+    if isinstance(answer, str) and "@" in answer:
+        return _with_digest(done, answer)
     if not same_image(record.image_spec, image):
         return replace(done, image=image, image_id=id)
-    if id in ("", record.image_id, record.image.partition("@")[2]) or (failure and failure.needs_registry):
+    has_no_new_copy = id in ("", record.image_id, record.image.partition("@")[2])
+    if has_no_new_copy or (failure and failure.needs_registry):
         return done
     name = image_held(image, held)
     return _with_digest(done, name) if "@" in name else replace(done, image=id, image_id=id)
 
 
 def _with_digest(record: Record, reference: str) -> Record:
-    """The pin keeps its spelling, because another one would replace the containers."""
+    """Pin a reference with a digest. The same image keeps its spelling, because another one would replace the
+    containers.
+    """
     return replace(record, image=record.image if same_image(record.image, reference) else reference, image_id="")
 
 
@@ -107,29 +115,31 @@ async def pin_on_swarm(
         return record
     held = await manager.image(image)
     alias = "" if "@" in pinned(record, image) else await find_alias()
-    told = image if alias else await answer_of(manager.resolve_digest(image, insist=was_provided(record.image, image)))
-    done = pin(document, record, image, told, [held] if held else [])
+    answer: str | RegistryError | None = image
+    if not alias:
+        answer = await answer_of(manager.resolve_digest(image, insist=was_provided(record.image, image)))
+    done = pin(document, record, image, answer, [held] if held else [])
     is_new = not same_image(record.image_spec, image)
     if (is_new and alias) or (not alias and unaliased(done.image) != done.image):
         done = replace(done, image=alias or image)
     if done.image == record.image:
         return done
     # Do not wait again for a registry that did not respond.
-    is_known = isinstance(told, str) or (held and (told is None or held.is_built or is_id(done.image)))
+    is_known = isinstance(answer, str) or (held and (answer is None or held.is_built or is_id(done.image)))
     platforms = await _platforms(manager, done.image) if is_known else ()
     return replace(done, platforms=platforms)
 
 
 async def confirmed(engine: Engine, image: str, held: Image) -> Image:
-    """An engine's copy of an image. An unconfirmed digest counts only if the image's registry knows it."""
+    """Return an engine's copy of an image. An unconfirmed digest counts only if the image's registry knows it."""
     digest = "" if "@" in image else _digest_of(image, held.unconfirmed)
-    told = await answer_of(engine.pin_image(f"{image}@{digest}")) if digest else None
-    return Image(held.id, held.unconfirmed) if isinstance(told, PinnedImage) else held
+    answer = await answer_of(engine.pin_image(f"{image}@{digest}")) if digest else None
+    return Image(held.id, held.unconfirmed) if isinstance(answer, PinnedImage) else held
 
 
 async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:
     try:
-        async with asyncio.timeout(PLATFORMS_PATIENCE_S):
+        async with asyncio.timeout(PLATFORMS_TIMEOUT_S):
             return tuple(await manager.platforms(image))
     except (SkepError, TimeoutError):
         return ()  # unknown, so no node is ruled out
@@ -198,7 +208,7 @@ def image_held(image: str, held: Sequence[Image]) -> str:
     """
     if "@" in image:
         return image
-    digests = {_digest_of(image, one.digests) for one in held}
+    digests = {_digest_of(image, copy.digests) for copy in held}
     if "" in digests:
         return image
     return f"{image}@{digests.pop()}" if len(digests) == 1 else ""
@@ -206,4 +216,4 @@ def image_held(image: str, held: Sequence[Image]) -> str:
 
 def _digest_of(image: str, digests: Sequence[str]) -> str:
     """The digest in the image's own repository, or ""."""
-    return next((one.partition("@")[2] for one in digests if repository(one) == repository(image)), "")
+    return next((digest.partition("@")[2] for digest in digests if repository(digest) == repository(image)), "")

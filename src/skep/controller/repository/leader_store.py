@@ -10,7 +10,10 @@ STARTING = "skep is starting; try again in a moment"
 
 
 class LeaderStore:
-    """Implements ports.Store. `listeners` are called with the error of each write that the store could not take."""
+    """A `ports.Store` that remembers the term it has acquired, and counts failed writes.
+
+    `listeners` are called with the error of each write that the store could not take.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -20,7 +23,7 @@ class LeaderStore:
 
     @property
     def term(self) -> int:
-        """Raises UnavailableError before `acquire`."""
+        """The number of this leader's term. Raises UnavailableError before `acquire`."""
         if self._term is None:
             raise UnavailableError(STARTING)
         return self._term

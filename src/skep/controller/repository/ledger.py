@@ -1,7 +1,11 @@
 """Updates a key's ledger: its actions in flight, failures and back-off. No I/O.
 
 An entry is stored before its action starts. It stays until the action has finished and a later listing confirms the
-result. A crash or a stale listing therefore causes no duplicates (W13-W17).
+result. A crash or a stale listing therefore causes no duplicates (W13-W17). Start with `begin` and `settle`.
+
+A *slot* is a member's fixed place, such as a replica's number. A *source* is the engine that holds a member, and it
+is *silent* if it did not answer the listing. `desired.numbered` marks a workload of containers on plain Engines,
+and `desired.in_place` a Swarm service. `unit` is a random number in [0, 1) for the jitter of back-offs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -77,9 +81,9 @@ class Observation:
     outcomes: Mapping[str, Outcome]
 
 
-def is_blind(sight: Observation) -> bool:
+def _has_no_listing(observation: Observation) -> bool:
     """Whether the listing failed completely."""
-    return EVERYTHING in sight.observed.silent
+    return EVERYTHING in observation.observed.silent
 
 
 def subject(entry: Entry, desired: Desired) -> str:
@@ -93,7 +97,7 @@ def subject(entry: Entry, desired: Desired) -> str:
 
 
 class Listing:
-    """Indexes over an observation."""
+    """The listed members, indexed by ID, request and slot."""
 
     def __init__(self, observed: Observed, ledger: Ledger) -> None:
         leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
@@ -105,23 +109,24 @@ class Listing:
         """Members by the request that created them. A machine may exist before its Init has finished."""
         staying = [m for m in observed.members if m.life not in ENDED and m.id not in leaving]
         self.active = len(staying)
+        """The number of members that stay. `settle` adds the pending creations."""
         self.coming = frozenset(m.request for m in staying)
-        """The number of members that stay, and their requests. `settle` adds pending creations to the number."""
+        """The requests of the members that stay."""
 
 
-_NONE = ActionFailure("", ActionKind.CREATE, 0, 0.0, "")
+_NO_FAILURE = ActionFailure("", ActionKind.CREATE, 0, 0.0, "")
 """Placeholder for no failure."""
 
 
 class FailureCounter:
     """Counts failures and successes while a ledger is being settled."""
 
-    def __init__(self, sight: Observation, ledger: Ledger, now_s: float, unit: float) -> None:
-        self._sight = sight
+    def __init__(self, observation: Observation, ledger: Ledger, now_s: float, unit: float) -> None:
+        self._observation = observation
         self._ledger = ledger
         self._unit = unit
         self.now_s = now_s
-        self.listing = Listing(sight.observed, ledger)
+        self.listing = Listing(observation.observed, ledger)
         self.failures = {(f.subject, f.kind): f for f in ledger.failures}
         self.streak = ledger.streak
         self._applied = ledger.applied
@@ -132,29 +137,31 @@ class FailureCounter:
         """Note how an action ended."""
         if outcome.error is None and entry.kind in (ActionKind.UPDATE, ActionKind.CREATE, ActionKind.ADOPT):
             self._applied = entry.fingerprint
-        key = (subject(entry, self._sight.desired), entry.kind)
+        key = (subject(entry, self._observation.desired), entry.kind)
         if isinstance(outcome.error, NotReadyError):
             count = self.failures[key].count if key in self.failures else 0
             self.failures[key] = ActionFailure(*key, count, self.now_s + NOT_READY_RETRY_S, remembered(outcome.error))
-        elif self._sight.desired.numbered and entry.kind is ActionKind.CREATE:
+        elif self._observation.desired.numbered and entry.kind is ActionKind.CREATE:
             self._remember_numbered(entry, outcome.error)
-        elif self._sight.desired.numbered and entry.kind is ActionKind.START:
+        elif self._observation.desired.numbered and entry.kind is ActionKind.START:
             self._remember_start(entry, outcome.error)
         elif entry.kind is ActionKind.START:
             # A start counts as failed until the member is healthy, so that a crash loop backs off (W30).
             self._failed(key, start_delay_s, outcome.error)
-        elif outcome.error is None and not (kept := self._remaining_drift(entry)):
-            self.failures.pop(key, None)
+        elif outcome.error is not None:
+            self._failed(key, create_delay_s, outcome.error)
+        elif drift := self._remaining_drift(entry):
+            self._failed(key, create_delay_s, RejectedError(drift))
         else:
-            self._failed(key, create_delay_s, outcome.error or RejectedError(kept))
+            self.failures.pop(key, None)
 
     def _remaining_drift(self, entry: Entry) -> str:
         """Describe drift that remains right after an update. Repeating the update is futile, so it backs off."""
         member = self.listing.by_id.get(entry.member)
-        if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
+        if entry.kind is not ActionKind.UPDATE or member is None or not self._observation.desired.in_place:
             return ""
         fields = spec_fields(path for path in member.drift if path not in LEFT_SO)
-        if not fields or not member.fingerprint == entry.fingerprint == self._sight.desired.fingerprint:
+        if not fields or not member.fingerprint == entry.fingerprint == self._observation.desired.fingerprint:
             return ""
         return f"the service was updated, but still differs from the spec in {', '.join(fields)}"
 
@@ -165,6 +172,7 @@ class FailureCounter:
         error: Exception | None,
         request: str = "",
     ) -> None:
+        """Count one more failure, and set the time of its retry."""
         count = self.failures[key].count + 1 if key in self.failures else 1
         retry_s = self.now_s + delay_s(count, self._unit)
         is_refused = isinstance(error, SpecRefusedError)
@@ -178,26 +186,28 @@ class FailureCounter:
         """
         on_key = ("", ActionKind.CREATE)
         on_source = (entry.source, ActionKind.CREATE)
-        is_old = is_settled(self._sight.desired, entry)
+        is_old = is_settled(self._observation.desired, entry)
         if error is None:
-            self._made(on_key, on_source, is_old)
+            self._remember_created(on_key, on_source, is_old)
             return
         if isinstance(error, NoImageError):
             self._remember_pull(on_source, error, is_old)
             return
         self.streak = 0
-        if self.failures.get(on_source, _NONE).pull:
+        if self.failures.get(on_source, _NO_FAILURE).pull:
             del self.failures[on_source]
         if isinstance(error, UnavailableError):
             self._failed(on_source, create_delay_s, error, entry.request)
             return
         self._refusing.append(entry.source)
-        was_old = self.failures.get(on_key, _NONE).settled
+        was_old = self.failures.get(on_key, _NO_FAILURE).settled
         self._failed(on_source, start_delay_s, error)
         self._failed(on_key, create_delay_s, error)
         self.failures[on_key] = replace(self.failures[on_key], settled=was_old or is_old)
 
-    def _made(self, on_key: tuple[str, ActionKind], on_source: tuple[str, ActionKind], is_old: bool) -> None:
+    def _remember_created(
+        self, on_key: tuple[str, ActionKind], on_source: tuple[str, ActionKind], is_old: bool
+    ) -> None:
         """Clear failures after a creation. Success with the settled template keeps the new template's back-off."""
         for key in (on_key, on_source):
             failure = self.failures.pop(key, None)
@@ -206,10 +216,10 @@ class FailureCounter:
 
     def _remember_pull(self, on_source: tuple[str, ActionKind], error: NoImageError, is_old: bool) -> None:
         """Back off only this engine after a failed pull: 10, 20, … 300 s. Concurrent failures count once (W32)."""
-        known = self.failures.pop(on_source, _NONE)
+        known = self.failures.pop(on_source, _NO_FAILURE)
         if not known.pull:
             self.streak = 0
-            known = _NONE
+            known = _NO_FAILURE
         is_old = is_old or known.settled
         if known.retry_s > self.now_s:
             self.failures[on_source] = replace(known, settled=is_old)
@@ -228,25 +238,25 @@ class FailureCounter:
             return
         key = (member.slot, ActionKind.START)
         failure = ended(self.failures.get(key), member.slot, member, remembered(error), self.now_s, self._unit)
-        self.failures[key] = replace(failure, settled=is_settled(self._sight.desired, member))
+        self.failures[key] = replace(failure, settled=is_settled(self._observation.desired, member))
 
     def gives_up(self, entry: Entry) -> bool:
         """Whether to move a creation elsewhere, because a reachable engine keeps leaving it unanswered.
 
         If the engine creates the container late, the container is not started and shows in a later listing.
         """
-        desired = self._sight.desired
-        silent = self._sight.observed.silent
+        desired = self._observation.desired
+        silent = self._observation.observed.silent
         if not desired.numbered or entry.kind is not ActionKind.CREATE or entry.request in self.listing.made:
             return False
         failure = self.failures.get((entry.source, ActionKind.CREATE))
         tried = failure is not None and failure.counted == entry.request and failure.count >= TRIES_MAX
-        return tried and entry.source not in silent and any(map(self._is_good, desired.sources))
+        return tried and entry.source not in silent and any(map(self._is_usable, desired.sources))
 
-    def _is_good(self, source: str) -> bool:
+    def _is_usable(self, source: str) -> bool:
         """Whether the engine is reachable, has no failures, and has room."""
-        desired = self._sight.desired
-        observed = self._sight.observed
+        desired = self._observation.desired
+        observed = self._observation.observed
         bad = observed.silent | observed.lost | placement.failing(self._ledger, self.now_s)
         if source in bad or (source, ActionKind.CREATE) in self.failures:
             return False
@@ -256,27 +266,33 @@ class FailureCounter:
 
     def closed(self, entries: tuple[Entry, ...]) -> Ledger:
         """Return the updated ledger, with only these entries."""
-        desired = self._sight.desired
-        observed = self._sight.observed
+        desired = self._observation.desired
+        observed = self._observation.observed
         ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
-        if not is_blind(self._sight):
+        if not _has_no_listing(self._observation):
             ledger = record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
-            ledger, desired = replace(ledger, entries=entries), remaining(desired, observed, ledger)
-        if desired.numbered and not is_blind(self._sight):
+            desired = remaining(desired, observed, ledger)
+            ledger = replace(ledger, entries=entries)
+        if desired.numbered and not _has_no_listing(self._observation):
             self.failures = count_exits(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
             ledger = replace(ledger, ended=record_seen_exits(ledger.ended, observed))
-        failures = tuple(filter(self._delays_stop if desired.stopped else self._still_matters, self.failures.values()))
+        is_kept = self._delays_stop if desired.stopped else self._still_matters
+        failures = tuple(filter(is_kept, self.failures.values()))
         ledger = replace(ledger, failures=failures)
         ledger = replace(ledger, streak=self.streak) if desired.numbered else replace(ledger, streak=0, ended=())
         ledger = replace(ledger, setbacks=self._setbacks(failures))
         ledger = replace(ledger, progress=next_progress(desired, observed, ledger, self.now_s))
-        if desired.numbered and not is_blind(self._sight) and is_at_rest(desired, observed, ledger, self.now_s):
+        if (
+            desired.numbered
+            and not _has_no_listing(self._observation)
+            and is_at_rest(desired, observed, ledger, self.now_s)
+        ):
             return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_exit_count(f)))
         return ledger
 
     def _setbacks(self, failures: tuple[ActionFailure, ...]) -> tuple[Setbacks, ...]:
         """Update the failure history used for placement. A deleted key needs none (W34)."""
-        desired = self._sight.desired
+        desired = self._observation.desired
         before = self._ledger
         if not desired.numbered or desired.removed:
             return ()
@@ -289,20 +305,26 @@ class FailureCounter:
         A template that the Swarm runs without rollback or failure counts as applied, even if the response was lost. It
         is not sent again if tasks fail later.
         """
-        desired = self._sight.desired
-        given = [m for m in self._sight.observed.members if m.fingerprint == desired.fingerprint and not m.foreign]
+        desired = self._observation.desired
+        given = [
+            m for m in self._observation.observed.members if m.fingerprint == desired.fingerprint and not m.foreign
+        ]
         is_given = desired.in_place and any(not m.rolled_back and not m.failed for m in given)
         return desired.fingerprint if is_given else self._applied
 
     def _delays_stop(self, failure: ActionFailure) -> bool:
-        """Exit counts stay too, so that a start does not run a failed job again."""
+        """Whether a stopped workload keeps the failure: it is about a member that still runs, and not about an update.
+
+        Exit counts stay too, so that a start does not run a failed job again.
+        """
         member = self.listing.by_id.get(failure.subject)
         runs = member is not None and member.life is Life.RUNNING
         return is_exit_count(failure) or (runs and failure.kind is not ActionKind.UPDATE)
 
     def _still_matters(self, failure: ActionFailure) -> bool:
-        desired = self._sight.desired
-        observed = self._sight.observed
+        """Whether the failure stays in the ledger of an object that is not stopped."""
+        desired = self._observation.desired
+        observed = self._observation.observed
         if failure.kind is ActionKind.CREATE:
             return not desired.removed and (not desired.numbered or self._is_of_a_source(failure))
         if desired.numbered and is_exit_count(failure):
@@ -320,7 +342,7 @@ class FailureCounter:
         """Whether a creation failure still counts. An engine's failures expire (W34)."""
         if not failure.subject:
             return True
-        return failure.subject in self._sight.desired.sources and self.now_s < failure.retry_s + RESTART_CAP_S
+        return failure.subject in self._observation.desired.sources and self.now_s < failure.retry_s + RESTART_CAP_S
 
 
 # --- Actions in flight
@@ -340,36 +362,36 @@ class Settled:
     resume: tuple[Entry, ...] = ()
 
 
-def settle(ledger: Ledger, sight: Observation, now_s: float, unit: float) -> Settled:
+def settle(ledger: Ledger, observation: Observation, now_s: float, unit: float) -> Settled:
     """Drop finished entries, record failures, and find the entries to resume. `unit` is random in [0, 1)."""
-    counter = FailureCounter(sight, ledger, now_s, unit)
-    counter.listing.active += sum(_is_on_its_way(e, sight, counter.listing) for e in ledger.entries)
+    counter = FailureCounter(observation, ledger, now_s, unit)
+    counter.listing.active += sum(_is_on_its_way(e, observation, counter.listing) for e in ledger.entries)
     entries: list[Entry] = []
     resume: list[Entry] = []
     for entry in ledger.entries:
-        outcome = sight.outcomes.get(entry.request)
+        outcome = observation.outcomes.get(entry.request)
         if outcome is not None:
             counter.remember(entry, outcome)
         done = outcome is not None and outcome.error is None
-        if entry.request in sight.running:
+        if entry.request in observation.running:
             entries.append(entry)
-        elif _is_open(entry, outcome, sight, counter.listing) and not counter.gives_up(entry):
+        elif _is_open(entry, outcome, observation, counter.listing) and not counter.gives_up(entry):
             kept = replace(entry, phase=_phase(entry, outcome))
             entries.append(kept)
             if not done and entry.kind is ActionKind.CREATE and _is_unseen(entry, counter.listing):
                 counter.listing.active += 1
-            if not done and _is_due(kept, counter, sight):
+            if not done and _is_due(kept, counter, observation):
                 resume.append(kept)
         elif done and entry.kind is ActionKind.CREATE:
             counter.streak += 1
     return Settled(counter.closed(tuple(entries)), tuple(resume))
 
 
-def _is_on_its_way(entry: Entry, sight: Observation, listing: Listing) -> bool:
+def _is_on_its_way(entry: Entry, observation: Observation, listing: Listing) -> bool:
     """Whether a running or finished creation is not listed yet. It has priority over interrupted ones (W42)."""
-    outcome = sight.outcomes.get(entry.request)
+    outcome = observation.outcomes.get(entry.request)
     done = outcome is not None and outcome.error is None
-    is_on = entry.request in sight.running or (done and _is_open(entry, outcome, sight, listing))
+    is_on = entry.request in observation.running or (done and _is_open(entry, outcome, observation, listing))
     return entry.kind is ActionKind.CREATE and is_on and _is_unseen(entry, listing)
 
 
@@ -386,27 +408,32 @@ def _phase(entry: Entry, outcome: Outcome | None) -> Phase:
     return Phase.BEGUN if entry.phase is Phase.AWAITED else entry.phase
 
 
-def _is_open(entry: Entry, outcome: Outcome | None, sight: Observation, listing: Listing) -> bool:
+def _is_open(entry: Entry, outcome: Outcome | None, observation: Observation, listing: Listing) -> bool:
     """Whether an action that is not running stays in the ledger. Without a listing, creations and removals stay."""
-    if is_blind(sight):
+    if _has_no_listing(observation):
         return entry.kind is ActionKind.CREATE or entry.kind in REMOVALS
     if outcome is not None and outcome.error is None:
-        return sight.began_s < outcome.ended_s + LISTING_AGE_S and not _shows(entry, sight, listing)
+        return observation.began_s < outcome.ended_s + LISTING_AGE_S and not _shows_result(entry, observation, listing)
     made = listing.made.get(entry.request)
     if entry.kind is ActionKind.CREATE and (outcome is None or _may_have_acted(outcome.error) or made is not None):
-        return _is_wanted(entry, made, sight, listing)
+        return _is_wanted(entry, made, observation, listing)
     begun = outcome is None or _may_have_acted(outcome.error)
-    if sight.desired.numbered and outcome is None and entry.kind is ActionKind.DRAIN and entry.phase is Phase.BEGUN:
+    if (
+        observation.desired.numbered
+        and outcome is None
+        and entry.kind is ActionKind.DRAIN
+        and entry.phase is Phase.BEGUN
+    ):
         # The stop was never sent, and other replicas may have exited since. Let the planner decide again (W42).
         return False
     return begun and entry.kind in REMOVALS and entry.member in listing.by_id
 
 
-def _shows(entry: Entry, sight: Observation, listing: Listing) -> bool:
+def _shows_result(entry: Entry, observation: Observation, listing: Listing) -> bool:
     """Whether the listing shows the action's result. Members without a request ID are matched by slot."""
     if entry.kind in REMOVALS:
-        silent = sight.observed.silent
-        heard = entry.source not in silent if sight.desired.numbered else not silent
+        silent = observation.observed.silent
+        heard = entry.source not in silent if observation.desired.numbered else not silent
         return heard and entry.member not in listing.by_id
     if entry.kind is ActionKind.CREATE:
         return entry.request in listing.requests or entry.slot in listing.unmarked
@@ -421,47 +448,48 @@ def _may_have_acted(error: Exception | None) -> bool:
     return isinstance(error, UnavailableError | NotReadyError)
 
 
-def _is_wanted(entry: Entry, made: Member | None, sight: Observation, listing: Listing) -> bool:
+def _is_wanted(entry: Entry, made: Member | None, observation: Observation, listing: Listing) -> bool:
     """Whether to resume a creation. If its spec or slot is obsolete, the planner removes any partial result."""
-    desired = sight.desired
+    desired = observation.desired
     if made is not None and not desired.removed and desired.role is Role.MANAGER and not desired.hosts:
         # A manager that never joined looks like an unreachable one. Let it finish, then remove it.
         return True
     is_emptied = desired.role is Role.WORKER and desired.size == 0
-    if desired.removed or desired.stopped or is_emptied or (made is None and _left_a_node(entry, sight)):
+    if desired.removed or desired.stopped or is_emptied or (made is None and _left_a_node(entry, observation)):
         return False
     if not (entry.fingerprint == desired.fingerprint or is_settled(desired, entry)):
         return False
     if made is not None and (made.life is Life.DEAD or made.sick_s >= desired.limits.startup_s):
         return False
-    if desired.numbered and not _has_a_place(entry, sight):
+    if desired.numbered and not _has_a_place(entry, observation):
         return False
     is_coming = entry.request in listing.coming or listing.active < desired.size + desired.max_surge
     return is_coming if desired.slots is None else entry.slot in desired.slots
 
 
-def _left_a_node(entry: Entry, sight: Observation) -> bool:
+def _left_a_node(entry: Entry, observation: Observation) -> bool:
     """Whether the new manager joined and then vanished. Its node must leave Raft before it is replaced (N6)."""
-    gone = [m for m in sight.observed.members if m.life is Life.GONE and m.slot in (entry.slot, None)]
-    return sight.desired.role is Role.MANAGER and bool(gone)
+    gone = [m for m in observation.observed.members if m.life is Life.GONE and m.slot in (entry.slot, None)]
+    return observation.desired.role is Role.MANAGER and bool(gone)
 
 
-def _has_a_place(entry: Entry, sight: Observation) -> bool:
+def _has_a_place(entry: Entry, observation: Observation) -> bool:
     """Whether the entry's engine is still eligible and not lost (W35)."""
-    return entry.source in sight.desired.sources and entry.source not in sight.observed.lost
+    return entry.source in observation.desired.sources and entry.source not in observation.observed.lost
 
 
-def _is_due(entry: Entry, counter: FailureCounter, sight: Observation) -> bool:
-    desired = sight.desired
+def _is_due(entry: Entry, counter: FailureCounter, observation: Observation) -> bool:
+    """Whether an unfinished action may run again now: its engine responds, and its back-off is over."""
+    desired = observation.desired
     is_creation = entry.kind is ActionKind.CREATE
-    if is_blind(sight) or (is_creation and desired.hold):
+    if _has_no_listing(observation) or (is_creation and desired.hold):
         return False
-    if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in sight.observed.silent:
+    if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in observation.observed.silent:
         # The manager may have joined and died, which cannot be checked now (N3).
         return entry.request in counter.listing.made
-    if entry.source and entry.source in sight.observed.silent:
+    if entry.source and entry.source in observation.observed.silent:
         return False
-    failure = counter.failures.get((subject(entry, sight.desired), entry.kind))
+    failure = counter.failures.get((subject(entry, observation.desired), entry.kind))
     return failure is None or failure.retry_s <= counter.now_s
 
 

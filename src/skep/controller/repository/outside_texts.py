@@ -1,4 +1,4 @@
-"""The way in for the texts of engines and plugins: an object's hidden values leave them before they are kept.
+"""Removes an object's hidden values, such as passwords, from the texts of engines and plugins before they are kept.
 
 A reconcile passes its errors and its observation through here. The error of a Swarm task arrives without the values of
 that task's own spec (`docker/decode.py`), which skep may never have stored.
@@ -29,7 +29,7 @@ def hidden_in(*texts: bytes) -> HiddenValues:
 
 @runtime_checkable
 class KeepsTasks(Protocol):
-    """Actuators whose last observed tasks status shows."""
+    """An actuator that keeps the Swarm tasks that it last observed, for status to show."""
 
     tasks: tuple[Task, ...]
 
@@ -47,10 +47,11 @@ async def observe(actuator: Actuator, desired: Desired, hidden: HiddenValues) ->
 
 
 def _cleaned(items: tuple[T, ...], field: str, hidden: HiddenValues) -> tuple[T, ...]:
+    """Remove the hidden values from one field of each item. Returns the same tuple if there are none."""
     texts = {getattr(item, field) for item in items}
     changes: dict[str, Any] = {text: clean for text in texts if (clean := hidden.removed_from(text)) != text}
     if not changes:
         return items
     return tuple(
-        replace(one, **{field: changes[text]}) if (text := getattr(one, field)) in changes else one for one in items
+        replace(item, **{field: changes[text]}) if (text := getattr(item, field)) in changes else item for item in items
     )

@@ -39,13 +39,13 @@ class _PhaseBatch:
 class RecordRepository:
     """The stored records. Only the leader writes them, so they can be cached.
 
-    After a write conflict, the cached record is dropped and the reconcile is retried.
+    After a write conflict, the cached record is dropped and the reconcile is retried. `changed` is called with the key
+    of each written record.
     """
 
     def __init__(
         self, store: Store, clock: Clock, term: int, changed: Callable[[Key], None] = lambda key: None
     ) -> None:
-        """`changed` is called with the key of each written record."""
         self._store = store
         self._clock = clock
         self.term = term
@@ -121,9 +121,9 @@ class RecordRepository:
         were in flight at the time of the backup.
         """
         restored = await self._store.get(RESTORED_PATH)
-        told = msgspec.json.decode(restored.value, type=int | dict[str, int]) if restored else {}
-        is_restored = isinstance(told, int)
-        self._restored = {} if isinstance(told, int) else told
+        marker = msgspec.json.decode(restored.value, type=int | dict[str, int]) if restored else {}
+        is_restored = isinstance(marker, int)  # a restore writes a number, and this start replaces it with the keys
+        self._restored = {} if isinstance(marker, int) else marker
         for number, key in enumerate(await self.keys(), 1):
             if number % DECODED_AT_ONCE == 0:
                 await asyncio.sleep(0)
@@ -219,7 +219,7 @@ class RecordRepository:
         try:
             version = await self._store.put(record_path(record.key), value, version=version, term=self.term)
         except BaseException:
-            self._cache.pop(record.key, None)
+            self._cache.pop(record.key, None)  # the stored version is unknown now, so the next read fetches it
             raise
         self._keep(record, version)
         self._changed(record.key)
@@ -237,6 +237,7 @@ class RecordRepository:
                     await self.erase(key)
 
     def forget(self, key: Key) -> None:
+        """Drop the key from memory. The store is not changed."""
         self._cache.pop(key, None)
         self._made_in.pop(key, None)
         self._locks.pop(key, None)
@@ -250,6 +251,7 @@ def at_rest(ledger: Ledger) -> Ledger:
 
 
 def _with_phases(ledger: Ledger, stored: Ledger) -> Ledger:
+    """Return `ledger` with the phases that its running actions have stored meanwhile."""
     reached = {e.request: e.phase for e in stored.entries if e.phase is not Phase.AWAITED}
     entries = tuple(
         e if e.phase is Phase.AWAITED else replace(e, phase=reached.get(e.request, e.phase)) for e in ledger.entries

@@ -11,9 +11,10 @@ from skep.store.documents import REPOSITORY_ACCESS_PATH
 
 
 class ResticRepositories(Mapping[str, Repository]):
-    """The `declared` repositories of the settings. In an installation, each has the `access` that last opened it.
+    """The restic repositories that the settings declare, by name.
 
-    Until then the settings apply as written, so an adopted Swarm goes on with the secrets that it has.
+    In an installation, each has the `access` (URL, variables, network and secrets) that last opened it. Until then the
+    settings apply as written, so an adopted Swarm goes on with the secrets that it has.
     """
 
     def __init__(self, store: LeaderStore, declared: Mapping[str, Repository], *, is_installed: bool) -> None:

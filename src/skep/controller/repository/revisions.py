@@ -51,7 +51,9 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
 
 def complete_generations(record: Record) -> Collection[int]:
     """Return the complete generations for `revision_to`. (0,) means that none has completed."""
-    return record.complete or ((record.settled,) if record.observed_generation else ())
+    if record.complete:
+        return record.complete
+    return (record.settled,) if record.observed_generation else ()
 
 
 def with_complete(record: Record, generation: int) -> tuple[int, ...]:
@@ -70,8 +72,10 @@ def with_failed(record: Record, desired: Desired, conditions: Sequence[Condition
 def has_stopped(conditions: Sequence[Condition]) -> bool:
     """Whether a rollout needs a user. An automatic rollback reports the failure of the generation before it."""
     return any(
-        one.type is ConditionType.PROGRESSING and not one.status and one.reason != ConditionType.ROLLED_BACK
-        for one in conditions
+        condition.type is ConditionType.PROGRESSING
+        and not condition.status
+        and condition.reason != ConditionType.ROLLED_BACK
+        for condition in conditions
     )
 
 
@@ -151,8 +155,9 @@ def sized_like(spec: Spec, present: Spec) -> Spec:
     `spec` keeps its count if the two are sized differently: Size and LogicalIDs, or replicated and global.
     """
     if isinstance(spec, WorkloadSpec):
-        alike = isinstance(present, WorkloadSpec) and spec.mode == present.mode == "replicated"
-        return replace(spec, count=present.count) if alike and isinstance(present, WorkloadSpec) else spec
+        if isinstance(present, WorkloadSpec) and spec.mode == present.mode == "replicated":
+            return replace(spec, count=present.count)
+        return spec
     if not (isinstance(spec, GroupSpec) and isinstance(present, GroupSpec)):
         return spec
     alike = bool(spec.allocation.logical_ids) == bool(present.allocation.logical_ids)
@@ -171,16 +176,18 @@ def kept(history: Sequence[Revision], most: int, needed: Collection[int]) -> tup
     if len(history) <= most:
         return tuple(history)
     goes_back_to = {found.generation for g in needed if (found := revision_at(history, g))}
-    templates = most
-    counts = most
+    templates_left = most
+    counts_left = most
     stays = []
     for revision, before in zip(history, (*history[1:], None), strict=True):
         is_template = _is_template(revision, before)
-        has_place = templates > 0 and (is_template or counts > 0)
+        has_place = templates_left > 0 and (is_template or counts_left > 0)
         if has_place or revision.generation in goes_back_to:
             stays.append(revision)
-        templates = templates - is_template
-        counts = counts - (not is_template)
+        if is_template:
+            templates_left -= 1
+        else:
+            counts_left -= 1
     return tuple(stays)
 
 
@@ -289,6 +296,7 @@ def as_begun(document: SpecDocument) -> SpecDocument:
 
 
 def _with(document: SpecDocument, template: bytes) -> SpecDocument:
+    """Return the document with this template and its current count. A deleted one is unchanged."""
     if document.removed:
         return document
     return replace(document, spec=to_json(sized_like(spec_of(template), spec_of(document.spec))))
@@ -310,11 +318,12 @@ def apply_pause(desired: Desired, document: SpecDocument, followed: SpecDocument
 # --- Diffs
 
 _NOTHING = object()
+"""Stands for a field that one side of a diff lacks. None would be JSON's null."""
 
 _PLUGIN = re.compile(r"Properties\.((Instance|Flavor)\.Properties|Maintenance\.Run)\b")
 """Paths of plugin-specific properties, and of a group's command. Viewers never see their values."""
 
-_FREE = re.compile(r"(Args|Command|(Service|Container)?Labels|HealthCheck)\b")
+_FREE_TEXT = re.compile(r"(Args|Command|(Service|Container)?Labels|HealthCheck)\b")
 """Workload fields that may contain secrets."""
 
 _LOG_ROTATION = re.compile(r"Logging\.Options\.max-(size|file)")
@@ -366,7 +375,7 @@ def _stack_differences(
                 yield FieldView(f"{kind} {name}", "added" if name in new else "removed", secret=True)
             elif kind == "service":
                 found = _differences(old[name], new[name], "", hides)
-                yield from (replace(one, field=f"{name}.{one.field}") for one in found)
+                yield from (replace(change, field=f"{name}.{change.field}") for change in found)
             elif old[name] != new[name]:
                 yield FieldView(f"{kind} {name}", "changed", secret=True)
     defaults = {"Prune": False, "RollbackOnFailure": False, "ResolveImage": "always"}
@@ -374,19 +383,26 @@ def _stack_differences(
 
 
 def _differences(before: Any, after: Any, path: str, hides: Callable[..., bool]) -> Iterator[FieldView]:
+    """Compare two JSON values, and yield the changed fields below `path`. `hides` says whose values to omit."""
     if _is_same(before, after):
         return
     if _is_object(before) and _is_object(after):
-        old, new = ({} if value is _NOTHING else value for value in (before, after))
+        old = {} if before is _NOTHING else before
+        new = {} if after is _NOTHING else after
         for name in dict.fromkeys((*new, *old)):
             inner = f"{path}.{name}" if path else name
             yield from _differences(old.get(name, _NOTHING), new.get(name, _NOTHING), inner, hides)
         return
-    change = "added" if before is _NOTHING else "removed" if after is _NOTHING else "changed"
+    change = "changed"
+    if before is _NOTHING:
+        change = "added"
+    elif after is _NOTHING:
+        change = "removed"
     old = _text(before)
     new = _text(after)
     if old == new and change == "changed":  # only the type changed, such as 1 to "1"
-        old, new = (json.dumps(value) for value in (before, after))
+        old = json.dumps(before)
+        new = json.dumps(after)
     if hides(path, old, new):
         yield FieldView(path, change, secret=True)
     else:
@@ -418,9 +434,12 @@ def is_secret(path: str, *texts: str, values: HiddenValues = NO_VALUES) -> bool:
     if path in ("Mounts", "Networks"):
         labelled = [text for text in texts if '"Labels":' in text]
         return any('"Options":' in text for text in texts) or looks_secret("", *labelled) or values.are_in(*labelled)
-    if not (_PLUGIN.match(path) or _FREE.match(path)):
+    if not (_PLUGIN.match(path) or _FREE_TEXT.match(path)):
         return False
-    return looks_secret(path, *texts) or (values.named_secret if _PLUGIN.match(path) else values).are_in(*texts)
+    if looks_secret(path, *texts):
+        return True
+    searched = values.named_secret if _PLUGIN.match(path) else values
+    return searched.are_in(*texts)
 
 
 # --- Texts for display

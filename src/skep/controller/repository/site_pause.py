@@ -18,7 +18,7 @@ _SITE = "site"
 
 
 async def is_paused(store: Store) -> bool:
-    """Works on any server. An unreadable record counts as a pause."""
+    """Whether the site is paused. This works on any server, and an unreadable record counts as a pause."""
     if (stored := await store.get(PAUSES_PATH + _SITE)) is None:
         return False
     with suppress(RefusedError):
@@ -27,7 +27,10 @@ async def is_paused(store: Store) -> bool:
 
 
 class SitePause:
-    """A leader calls `load` before any work. `listeners` are called when the pause begins or ends."""
+    """The pause of this site, in memory and in the store.
+
+    A leader calls `load` before any work. `listeners` are called when the pause begins or ends.
+    """
 
     def __init__(self, store: LeaderStore, clock: Clock) -> None:
         self._store = store
@@ -42,7 +45,7 @@ class SitePause:
 
     @property
     def record(self) -> PauseRecord | None:
-        """None if the site was never paused."""
+        """The current or last pause, or None if the site was never paused."""
         return self._documents.known.get(_SITE, self._unreadable)
 
     @property
@@ -65,16 +68,21 @@ class SitePause:
         return ". ".join(filter(None, (text, way_out))) if self.is_on else ""
 
     async def begin(self, who: str) -> bool:
-        """Whether this call has paused the site. A resumed one is the real site, and is never paused again."""
+        """Pause the site, and return whether this call has done so.
+
+        A resumed site is the real one, and is never paused again.
+        """
         before, _ = await self._documents.change(_SITE, lambda old: old or PauseRecord(who, self._clock.wall_s()))
         return before is None
 
     async def end(self) -> bool:
-        """Whether this call has ended the pause."""
+        """Resume the site, and return whether this call has done so."""
 
         def resumed(old: PauseRecord | None) -> PauseRecord | None:
             old = old or self._unreadable
-            return old and replace(old, resumed_s=old.resumed_s or self._clock.wall_s())
+            if old is None:
+                return None
+            return replace(old, resumed_s=old.resumed_s or self._clock.wall_s())
 
         before, after = await self._documents.change(_SITE, resumed)
         return before != after

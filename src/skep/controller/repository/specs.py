@@ -91,10 +91,12 @@ class SpecCatalog:
         return document
 
     async def _not_found(self, key: Key) -> NotFoundError:
-        """Suggests an object of another kind with this name, or else a similar name."""
+        """Build the error for a missing key. It suggests an object of another kind with this name, or else a similar
+        name.
+        """
         keys = [document.key for document in await self.list()]
-        hint = next((f"; did you mean the {one.kind} {one.name}?" for one in keys if one.name == key.name), "")
-        hint = hint or did_you_mean(key.name, (one.name for one in keys if one.kind is key.kind))
+        hint = next((f"; did you mean the {other.kind} {other.name}?" for other in keys if other.name == key.name), "")
+        hint = hint or did_you_mean(key.name, (other.name for other in keys if other.kind is key.kind))
         if key.kind is Kind.STACK and not hint:
             hint = f"; if Docker deployed it, take it over with `skep stack deploy -c FILE {key.name} --adopt`"
         return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
@@ -148,19 +150,23 @@ class SpecCatalog:
             raise RefusedError(document.fault)
         spec = spec_of(document.spec) if document and not document.removed else None
         if isinstance(spec, WorkloadSpec) and (terms := deleted_terms(spec)):
-            world += tuple(one for one in await self.workloads_with(terms) if one.removed and not one.fault)
+            world += tuple(other for other in await self.workloads_with(terms) if other.removed and not other.fault)
         return document, world
 
     def _document(self, stored: Versioned) -> SpecDocument:
-        """Decoded and indexed once for each version. Its specs stay parsed for as long as it has them."""
+        """Return the stored value as a document, which is decoded and indexed once for each version.
+
+        Its specs stay parsed for as long as it has them.
+        """
         known = self._decoded.get(stored.key)
         if known is None or known[0] != stored.version:
             key = Key.parse(stored.key.removeprefix("spec/"))
-            known = (stored.version, decode_spec(key, stored.value))
+            document = decode_spec(key, stored.value)
+            known = (stored.version, document)
             self._decoded[stored.key] = known
-            self._kept[stored.key] = tuple(map(keep, _texts_of(known[1])))
-            self._index.put(known[1])
-            self._tell(key, known[1])
+            self._kept[stored.key] = tuple(map(keep, _texts_of(document)))
+            self._index.put(document)
+            self._tell(key, document)
         return known[1]
 
     def hidden_values(self, key: Key) -> HiddenValues:
@@ -209,7 +215,7 @@ class SpecCatalog:
         `restart` makes the generation replace all replicas. `stopped` applies unless the object is stopped already.
         A stack keeps its last `delivery` until it is deleted or freed.
         """
-        _parsed = await _parse([spec])
+        _parsed = await _parse([spec])  # the reference keeps a large spec parsed until this returns
         async with self._lock(key):
             stored = await self._store.get(spec_path(key))
             current = self._document(stored) if stored else None
@@ -239,7 +245,10 @@ class SpecCatalog:
             return document
 
     def _next_ms(self, before: SpecDocument | None, author: Author) -> int:
-        """A user's request is later than the previous one and than all members, even if the clock was set back."""
+        """Return the time of a new generation. Members carry it, which reveals a store that went back in time.
+
+        A user's request is later than the previous one and than all members, even if the clock was set back.
+        """
         before_ms = before.spec_ms if before else 0
         if author.spec_ms is not None:
             return max(before_ms, author.spec_ms)
@@ -258,7 +267,7 @@ class SpecCatalog:
         return self._locks.setdefault(key, asyncio.Lock())
 
     async def _drop_home(self, key: Key) -> None:
-        """Remove the home of a group that has no spec."""
+        """Forget which server manages a group's machines (its *home*), if the group has no spec."""
         if key.kind is Kind.GROUP and await self._store.get(home_path(key)) and await self.get(key) is None:
             await self._store.delete(home_path(key))
 
@@ -360,6 +369,7 @@ class SpecCatalog:
         return after
 
     async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
+        """Store `after`. Raises ConflictError unless the stored document is still `before`."""
         stored = await self._store.get(spec_path(before.key))
         if stored is None or self._document(stored) != before:
             raise ConflictError(f"{before.key} was changed by another request")
@@ -388,6 +398,7 @@ class SpecCatalog:
         return replace(before, generation=generation, uid=before.uid or followed.made_for)
 
     async def _followed(self, key: Key) -> Followed:
+        """Read the generations and the UID that the key's record notes. Empty if it is missing or unreadable."""
         stored = await self._store.get(record_path(key))
         try:
             return decode(Followed, stored.value) if stored else Followed()
@@ -396,7 +407,7 @@ class SpecCatalog:
 
     async def extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
         """Return the revisions that are kept once `revision` is added."""
-        _parsed = await _parse([revision.spec])
+        _parsed = await _parse([revision.spec])  # the reference keeps a large spec parsed until this returns
         if before is None:
             return (revision,)
         followed = await self._followed(before.key)

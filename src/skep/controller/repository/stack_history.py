@@ -34,7 +34,7 @@ def policy_of(document: SpecDocument) -> StackPolicy | None:
 
 
 def spared_sets(document: SpecDocument) -> frozenset[str]:
-    """The IDs of the sets from before the stack's kept revisions. `keep` does not forget them."""
+    """The IDs of the backups that were taken before the stack's kept revisions. The policy's `keep` spares them."""
     return frozenset(revision.deploy.set_id for revision in document.history if revision.deploy) - {""}
 
 
@@ -58,11 +58,12 @@ def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
 
 def successful(document: SpecDocument) -> list[Revision]:
     """The earlier revisions whose deploys succeeded, newest first."""
-    return [one for one in readable(since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
+    earlier = readable(since_deletion(document)[1:])
+    return [revision for revision in earlier if revision.deploy and revision.deploy.succeeded]
 
 
 def running_revisions(document: SpecDocument) -> list[StackSpec]:
-    """The newest revision. Until its deploy has succeeded, the last successful one comes before it."""
+    """The specs that may be running. Until the newest deploy has succeeded, the last successful one comes first."""
     last = [] if current_deploy(document).succeeded else successful(document)[:1]
     return [*(stack_of(revision.spec) for revision in last), stack_of(document.spec)]
 
@@ -88,18 +89,20 @@ def differs(revision: Revision, document: SpecDocument, images: Sequence[Service
 
 def _services_differ(*both: StackContents) -> bool:
     """Compare the services, except for their pinned images."""
-    old, new = ({one.name: with_deployed_names(one, contents).body for one in contents.services} for contents in both)
+    old, new = (
+        {item.name: with_deployed_names(item, contents).body for item in contents.services} for contents in both
+    )
     return old.keys() != new.keys() or any(
-        one.name not in ("Image", "Placement.Platforms")
+        item.name not in ("Image", "Placement.Platforms")
         for name in old
-        for one in differences(old[name], new[name], {}, OLDEST_API)
+        for item in differences(old[name], new[name], {}, OLDEST_API)
     )
 
 
 def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
     """Return the revision `generation`, or else the last successful deploy that differs from the running one."""
     if generation is not None:
-        kept = [str(one.generation) for one in document.history]
+        kept = [str(entry.generation) for entry in document.history]
         if str(generation) not in kept:
             raise NotFoundError(f"{document.key} has no generation {generation}; its history has {', '.join(kept)}")
         revision = revision_to(document, generation)
@@ -151,12 +154,12 @@ def summary(stack: str, plan: StackPlanView) -> Iterator[str]:
 
 def _service_summary(name: str, service: ServicePlanView) -> Iterator[str]:
     others = []
-    for one in service.fields:
-        if one.field == "Image":
-            yield image_change(name, one.old, one.new)
-        elif one.field in ("Replicas", "Count") and one.change == "changed":
-            yield f"{name}.Replicas {one.old} -> {one.new}"
+    for field in service.fields:
+        if field.field == "Image":
+            yield image_change(name, field.old, field.new)
+        elif field.field in ("Replicas", "Count") and field.change == "changed":
+            yield f"{name}.Replicas {field.old} -> {field.new}"
         else:
-            others.append(one.field.partition(".")[0])
+            others.append(field.field.partition(".")[0])
     if others:
         yield f"{name}: {', '.join(dict.fromkeys(others))} changed"

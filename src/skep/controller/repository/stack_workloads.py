@@ -25,7 +25,7 @@ def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
 def wanted_workloads(text: bytes, cluster: str) -> Mapping[str, WorkloadSpec]:
     """The workloads of a stored stack, by service."""
     stack = stack_of(text)
-    return dict(zip((one.name for one in stack.contents.services), workloads_of(stack, cluster), strict=True))
+    return dict(zip((service.name for service in stack.contents.services), workloads_of(stack, cluster), strict=True))
 
 
 def workload_key(stack: str, service: str) -> Key:
@@ -48,14 +48,18 @@ class OwnedWorkloads:
     async def of(self, stack: str) -> Mapping[str, SpecDocument]:
         """The stack's workloads, by service."""
         owned = await self._catalog.workloads_with([stack_term(stack)])
-        return {one.key.name.removeprefix(f"{stack}_"): one for one in owned if one.owner and one.owner.stack == stack}
+        return {
+            workload.key.name.removeprefix(f"{stack}_"): workload
+            for workload in owned
+            if workload.owner and workload.owner.stack == stack
+        }
 
     async def facts(
         self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]
     ) -> tuple[ServiceFacts, ...]:
-        """The planner's input for each declared or owned service. `views` go by workload name."""
+        """The planner's input for each declared or owned service. `views` are indexed by workload name."""
         wanted = {} if stack.removed else await aside([stack.spec], lambda: wanted_workloads(stack.spec, cluster))
-        dependencies = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
+        dependencies = {service.name: service.depends_on for service in stack_of(stack.spec).contents.services}
         facts = []
         for name in sorted({*wanted, *owned}):
             stored = owned.get(name)
@@ -83,12 +87,14 @@ class OwnedWorkloads:
 
 
 def _claims(spec: WorkloadSpec) -> frozenset[str]:
+    """The published ports and writable mounts of a workload."""
     ports = (f"port {port.published}/{port.protocol}" for port in spec.ports if port.published)
     volumes = (f"volume {mount.source}" for mount in spec.mounts if mount.source and not mount.read_only)
     return frozenset((*ports, *volumes))
 
 
 def _conflict(stack: SpecDocument, other: SpecDocument | None) -> str:
+    """Why the stack cannot take the name of the existing workload `other`, or ""."""
     if other is None or other.removed:
         return ""
     if other.owner:

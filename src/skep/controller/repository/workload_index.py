@@ -1,4 +1,7 @@
-"""Finds workloads by name, published port, stack or mount, so that a change need not read all of them."""
+"""Finds workloads by name, published port, stack or mount, so that a change need not read all of them.
+
+A *term* here is a search term, such as "port 80/tcp".
+"""
 
 from collections.abc import Iterable
 
@@ -7,22 +10,22 @@ from skep.store.documents import SpecDocument, is_readable, spec_of
 
 
 def name_term(name: str) -> str:
-    """Matches the names that a Swarm considers equal."""
+    """The term for all names that a Swarm considers equal to this one."""
     return f"name {name.casefold()}"
 
 
 def port_terms(spec: WorkloadSpec) -> list[str]:
-    """Match the workloads that publish one of the spec's ports."""
+    """The terms for the workloads that publish one of the spec's ports."""
     return [f"port {port.published}/{port.protocol}" for port in spec.ports if port.published]
 
 
 def stack_term(stack: str) -> str:
-    """Matches the workloads that a stack owns."""
+    """The term for the workloads that a stack owns."""
     return f"stack {stack}"
 
 
 def deleted_terms(spec: WorkloadSpec) -> list[str]:
-    """Match the deleted workloads that mount one of the spec's volumes or host paths for writing."""
+    """The terms for the deleted workloads that mount one of the spec's volumes or host paths for writing."""
     return [f"deleted {mount.source}" for mount in spec.mounts if mount.source and not mount.read_only]
 
 
@@ -37,11 +40,12 @@ class WorkloadIndex:
         return sorted({key for term in terms for key in self._keys.get(term, ())}, key=str)
 
     def put(self, document: SpecDocument) -> None:
+        """Index the workload under exactly the terms of this document."""
         self.remove(document.key)
         self.add(document)
 
     def add(self, document: SpecDocument) -> None:
-        """Keep the key's earlier terms too. Other kinds than workloads are ignored."""
+        """Index the workload under this document's terms, and keep its earlier ones. Other kinds are ignored."""
         key = document.key
         if key.kind is not Kind.WORKLOAD:
             return
