@@ -5,7 +5,9 @@ from itertools import count
 
 
 class ContainerLocations:
-    """Filled by listings of whole engines, by events and by skep's own creations.
+    """An index from workloads to the engines (*sources*) that may hold their containers.
+
+    It is filled by listings of whole engines, by events and by skep's own creations.
 
     `listed`: the engines that were listed since skep started.
     `due`: the engines that need a listing, because events may have been missed.
@@ -23,6 +25,7 @@ class ContainerLocations:
         return self._sources.get(workload, frozenset())
 
     def note(self, source: str, workload: str) -> None:
+        """Record that the engine holds a container of the workload."""
         self._noted.setdefault(source, {})[workload] = self.tick()
         self._sources.setdefault(workload, set()).add(source)
 

@@ -58,7 +58,7 @@ class Stream:
 
 
 class EventWatch:
-    """Runs one task per event stream. The set of streams is updated only when the hub reports a cluster change."""
+    """Runs one task per event stream. The set of streams is updated only when `Wakeups` reports a changed cluster."""
 
     def __init__(
         self,
@@ -77,6 +77,7 @@ class EventWatch:
         self._controller = controller
 
     async def run(self, plugins: Mapping[str, InstancePlugin], wake_all: Callable[[], None]) -> None:
+        """Follow the streams until cancelled. `wake_all` is called for a plugin's change that names no group."""
         async with asyncio.TaskGroup() as group:
             for name, plugin in plugins.items():
                 if can(plugin, Watchable):
@@ -96,20 +97,25 @@ class EventWatch:
         """Return the streams to follow. An unreachable engine gets a new stream, and a reconcile, when it returns."""
         wanted = set()
         for name in await self._clusters.names():
-            sight = self._engines.known(name) if self._engines.has(name) else None
-            if sight is None or sight.kind is ClusterKind.SWARM:
+            snapshot = self._engines.known(name) if self._engines.has(name) else None
+            if snapshot is None or snapshot.kind is ClusterKind.SWARM:
                 wanted.add(Stream(name))
-            elif sight.kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
-                wanted |= {Stream(name, e.source) for e in sight.engines if e.answers}
+            elif snapshot.kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
+                wanted |= {Stream(name, e.source) for e in snapshot.engines if e.answers}
         return wanted
 
     async def _follow(self, stream: Stream) -> None:
         async def follow() -> None:
-            await (self._engine(stream) if stream.source else self._swarm(stream.cluster))
+            if stream.source:
+                await self._engine(stream)
+            else:
+                await self._swarm(stream.cluster)
 
         await self._keep_following(follow)
 
     async def _machines(self, plugin: Watchable, wake_all: Callable[[], None]) -> None:
+        """Follow an instance plugin, which names the groups whose machines have changed."""
+
         async def follow() -> None:
             async for name in plugin.changes():
                 if name:
@@ -161,7 +167,7 @@ class EventWatch:
             raise
 
     def _wake_engines(self, cluster: str) -> None:
-        """In a large cluster, many streams open or break at once."""
+        """Wake a cluster's keys. For a large cluster the calls are merged, since many streams open or break at once."""
         if self._engines.is_large(cluster):
             self._engines.announce(cluster)
         else:
@@ -174,6 +180,7 @@ class EventWatch:
                 await self._hear(event.attributes.get("name", ""), engine)
 
     def _note(self, stream: Stream, event: EngineEvent) -> None:
+        """Record what a container's event tells that the next listing may not."""
         if self._engines.is_large(stream.cluster):
             self._engines.locations(stream.cluster).note(stream.source, event.attributes[STATE_LABEL])
         if event.action in LISTED_LATE:
@@ -186,9 +193,9 @@ class EventWatch:
 
         A classic Swarm ignores event filters (semantics.md 5.4).
         """
-        told = event.attributes
-        ours = told.get(CONTROLLER_LABEL) == self._controller and WORKLOAD_LABEL in told
-        known = STATE_LABEL in told and (ours or OWNERS.isdisjoint(told))
+        attributes = event.attributes
+        ours = attributes.get(CONTROLLER_LABEL) == self._controller and WORKLOAD_LABEL in attributes
+        known = STATE_LABEL in attributes and (ours or OWNERS.isdisjoint(attributes))
         return known and event.type == "container" and event.action.partition(":")[0] in (*CHANGES, "create")
 
     async def _keep_following(self, follow: Callable[[], Awaitable[None]]) -> None:

@@ -24,7 +24,10 @@ from skep.system.logs import log
 
 
 class Identities:
-    """`configured` are the clusters with settings that act by their name, such as a schedule of checkups."""
+    """Finds the clusters that are the same Swarm, and hides or reports their second names.
+
+    `configured` are the clusters with settings that act by their name, such as a schedule of checkups.
+    """
 
     def __init__(
         self,
@@ -45,17 +48,21 @@ class Identities:
         self._publish = publish
 
     async def begin(self, records: Collection[Record]) -> None:
-        """Go by the stored IDs, so that no reconcile sees a second name.
+        """Compare the stored IDs at the start, so that no reconcile sees a second name.
 
         Earlier releases kept the ID of a Swarm that was left. A cluster with only plain containers is no such Swarm.
         """
         for name in filter(self._static.swarm_id, self._static.names()):
-            if {record.made_on for record in records if record.made_in == name} - {""} == {ClusterKind.ENGINE}:
+            kinds = {record.made_on for record in records if record.made_in == name} - {""}
+            if kinds == {ClusterKind.ENGINE}:
                 await self._clusters.forget_swarm(name)
         await self._compare(lambda: records)
 
     async def update(self) -> float:
-        """Probe the hidden names too, whose endpoints may have changed. Returns the wall time of the next update."""
+        """Compare the IDs again, and return the wall time of the next update.
+
+        The hidden names are probed too, since their endpoints may have changed.
+        """
         static = self._static
         if len(self._clusters.standing()) + len(static.second_names) > 1:
             await asyncio.gather(*map(static.snapshot, static.second_names), *map(self._id, static.names()))
@@ -88,6 +95,7 @@ class Identities:
         return bool(found)
 
     async def _used(self, names: Collection[str], records: Collection[Record]) -> set[str]:
+        """The names that cannot be hidden, because members, settings, volume pins or maintenance depend on them."""
         used = {record.made_in for record in records}.union(self._configured)
         return {name for name in names if name in used or await self._has_pins_or_round(name)}
 

@@ -44,7 +44,7 @@ class TokenRotation:
             self._awaited_s[cluster] = self._clock.monotonic_s()
 
     async def given(self, cluster: str, role: Role) -> None:
-        """A machine is about to get a token."""
+        """Record that a machine is about to get this role's token, which then needs rotating."""
         await self._clusters.note_tokens(cluster, role)
 
     async def look(self, cluster: str, *, awaited: bool) -> None:

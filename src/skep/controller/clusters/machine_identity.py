@@ -82,7 +82,7 @@ def _wrapped(opening: str, parts: list[str], closing: str, newline: str) -> str:
 
 
 def _clean(text: str) -> str:
-    """Half surrogate pairs become U+FFFD, as Go decodes them."""
+    """Replace half surrogate pairs with U+FFFD, as Go decodes them."""
     return re.sub("[\ud800-\udfff]", "\ufffd", text)
 
 
@@ -103,7 +103,7 @@ def go_float(number: float) -> str:
 
 
 def go_1_7_float(number: float) -> str:
-    """As Go ≤ 1.7 prints it: an exponent of two digits below 1e-4 and from 1e6 on."""
+    """A float64 as Go ≤ 1.7 prints it in JSON: an exponent of two digits below 1e-4 and from 1e6 on."""
     if number == 0:
         return go_float(number)
     digits, exponent = _shortest(abs(number))
@@ -124,16 +124,18 @@ def _shortest(number: float) -> tuple[str, int]:
 
 # --- Groups and machines for the planner
 
+# InfraKit's tags (infrakit-compat.md 3.4).
 GROUP_TAG = "infrakit.group"
 CONFIG_TAG = "infrakit.config_sha"
-"""InfraKit's tags (infrakit-compat.md 3.4)."""
 MASTER_CONFIG_TAG = "infrakit.config.hash"
 """Replaces CONFIG_TAG on InfraKit's master branch (infrakit-compat.md 2.6)."""
 BOOTSTRAP = "bootstrap"
 """Stands in for the hash on a machine created before its group, since InfraKit v0.4."""
 
 REPLACE_TAG = "skep.replace_sha"
+"""The `replace_sha` of the spec that a machine was created from."""
 REQUEST_TAG = "skep.request"
+"""The ID of the ledger entry that created a machine. A resumed creation finds its machine by it."""
 
 
 def fingerprint(spec: GroupSpec) -> str:
@@ -147,6 +149,7 @@ def replace_sha(spec: GroupSpec, instance: InstancePlugin, flavor: FlavorPlugin)
 
 
 def _lasting(plugin: InstancePlugin | FlavorPlugin, ref: PluginRef) -> RawJson:
+    """The properties that the plugin cannot change in place."""
     return plugin.lasting(ref.properties) if can(plugin, UpdatesInPlace) else ref.properties
 
 
@@ -168,10 +171,10 @@ def made_of(tags: Mapping[str, str], spec: GroupSpec | None = None, first: Spec 
     With `spec`, its Go 1.7 hash is recognised too. A bootstrap machine gets the fingerprint of `first`, the group's
     first spec.
     """
-    told = as_config_sha(tags.get(CONFIG_TAG) or tags.get(MASTER_CONFIG_TAG, ""))
-    if told == BOOTSTRAP and isinstance(first, GroupSpec):
+    tagged = as_config_sha(tags.get(CONFIG_TAG) or tags.get(MASTER_CONFIG_TAG, ""))
+    if tagged == BOOTSTRAP and isinstance(first, GroupSpec):
         return fingerprint(first)
-    return fingerprint(spec) if spec is not None and told == _fingerprint_by_go_1_7(spec) else told
+    return fingerprint(spec) if spec is not None and tagged == _fingerprint_by_go_1_7(spec) else tagged
 
 
 def _fingerprint_by_go_1_7(spec: GroupSpec) -> str:

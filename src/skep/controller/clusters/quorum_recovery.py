@@ -78,7 +78,10 @@ class Recovery:
             self._clusters.doubt(cluster)
 
     async def check_networking(self, cluster: str, survivor: Survivor) -> None:
-        """Raises RejectedError if Docker has lost its overlay networks in the recovery (semantics.md 4.8)."""
+        """Create and remove an overlay network on the survivor.
+
+        Raises RejectedError if Docker has lost its overlay networks in the recovery (semantics.md 4.8).
+        """
         engine = self._engines.engine(survivor.endpoint)
         cause = ""
         for _ in range(TEST_ATTEMPTS):
@@ -112,13 +115,13 @@ def choose(outage: SwarmOutage, asked: Sequence[Asked], wanted: str) -> Survivor
             f"{len(left)} of {managers} managers of cluster {cluster} respond. This majority should elect a leader "
             "within 20 s. If it does not, check the network between them"
         )
-    names = ", ".join(one.name for one in left)
+    names = ", ".join(manager.name for manager in left)
     if not wanted and len(left) > 1:
         raise RefusedError(
             f"several managers of cluster {cluster} are left: {names}. Use --from to choose the one that lost contact "
             "with the others last"
         )
-    for one in left:
-        if wanted in ("", one.name):
-            return Survivor(one.name, one.endpoint, managers)
+    for manager in left:
+        if wanted in ("", manager.name):
+            return Survivor(manager.name, manager.endpoint, managers)
     raise RefusedError(f"{wanted} is not a surviving manager of cluster {cluster}. Choose one of: {names}")

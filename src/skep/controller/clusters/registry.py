@@ -40,10 +40,10 @@ INFO_S = 10.0
 HEDGE_S = 0.5
 """Head start of the last working manager before the others are probed."""
 
-PATIENCE_S = 1.5
+PROBE_WAIT_S = 1.5
 """Initial timeout for probing managers. Without a leader, they block requests for up to 20 s."""
 
-PATIENCE_MAX_S = 30.0
+PROBE_WAIT_MAX_S = 30.0
 """The timeout doubles up to this limit while no manager responds in time, since the host may be busy."""
 
 LEADERLESS_S = 20.0
@@ -58,10 +58,14 @@ NO_SWARM = {
     ClusterKind.CLASSIC: "it is a classic Swarm, which machines can't join",
     ClusterKind.MIXED: "its engines don't belong together; name the managers of one Swarm",
 }
+"""Why each other kind of cluster is not a Swarm, for error messages."""
 
 Formers = Callable[[], Awaitable[Collection[str]]]
+"""Returns the clusters that manager groups form."""
 JoinedBy = Callable[[str], str]
+"""Returns the cluster that a group's machines have joined, or ""."""
 Elsewhere = Callable[[str], Awaitable[str]]
+"""Says on which other server a cluster's managers live, or returns ""."""
 Probes = dict[asyncio.Task[ManagerFailure | None], str]
 """The running or finished probes of managers, with their endpoints."""
 
@@ -75,7 +79,10 @@ async def _here(cluster: str) -> str:
 
 
 class ClusterRegistry:
-    """Implements ports.Clusters. `changed` is called with a cluster's name when its document has changed."""
+    """Knows all clusters by name, and hands out a working manager of each Swarm. Implements ports.Clusters.
+
+    `changed` is called with a cluster's name when its document has changed.
+    """
 
     def __init__(
         self, store: Store, engines: Engines, clock: Clock, changed: Callable[[str], None], static: StaticClusters
@@ -86,7 +93,8 @@ class ClusterRegistry:
         self._changed = changed
         self._static = static
         self._last_good: dict[str, tuple[str, float]] = {}
-        self._patience_s: dict[str, float] = {}
+        """The endpoint of each cluster's last working manager, and the monotonic time of its check."""
+        self._probe_wait_s: dict[str, float] = {}
         self._confirmed_s: dict[str, float] = {}
         self._storing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._term: int | None = None
@@ -98,7 +106,8 @@ class ClusterRegistry:
         """Returns the name of the group that holds a cluster's managers, or ""."""
         self.outages: dict[str, SwarmOutage] = {}
         """The clusters in which the last search for a manager has failed."""
-        self._standing: set[str] = set()
+        self._documented: set[str] = set()
+        """The clusters that have a stored document."""
 
     def attach(self, formers: Formers, joined_by: JoinedBy = _nothing) -> None:
         """Connect the lookups that depend on stored specs and records.
@@ -114,15 +123,15 @@ class ClusterRegistry:
         """Load the cluster names, and write under `term` from now on."""
         self._term = term
         states = [decode(ClusterState, stored.value) for stored in await self._store.list("cluster/")]
-        self._standing = {state.name for state in states}
+        self._documented = {state.name for state in states}
         self._static.taken_over = {state.name for state in states if state.on_hosts}
-        swarms = {one.key.removeprefix(SWARMS_PATH): one.value for one in await self._store.list(SWARMS_PATH)}
+        swarms = {entry.key.removeprefix(SWARMS_PATH): entry.value for entry in await self._store.list(SWARMS_PATH)}
         for name in self._static.names():
             self._static.expect(name, swarms.get(name, b"").decode(errors="replace"))
 
     def standing(self) -> frozenset[str]:
         """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
-        return frozenset(self._static.names()) | self._standing
+        return frozenset(self._static.names()) | self._documented
 
     def is_deleted(self, name: str, places: Sequence["Place"]) -> bool:
         """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
@@ -141,10 +150,11 @@ class ClusterRegistry:
 
     async def names(self) -> tuple[str, ...]:
         """Return all cluster names, static ones first."""
-        others = self._standing | set(await self._formers())
+        others = self._documented | set(await self._formers())
         return tuple(dict.fromkeys((*self._static.names(), *sorted(others))))
 
     async def state(self, name: str) -> ClusterState:
+        """Return a Swarm's ID and managers, or raise NotReadyError. An empty name selects the only cluster."""
         if not name:
             return await self.state(await self._only())
         if self._static.has(name):
@@ -158,7 +168,10 @@ class ClusterRegistry:
         )
 
     async def _static_state(self, name: str) -> ClusterState:
-        """The leader remembers the first Swarm that it finds. After a failed or cancelled write, it tries again."""
+        """Probe a static Swarm, and return its state.
+
+        The leader stores the ID of the first Swarm that it finds. After a failed or cancelled write, it tries again.
+        """
         state = _state_of(await self._static.snapshot(name))
         async with self._storing[name]:
             if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
@@ -189,7 +202,7 @@ class ClusterRegistry:
         if swarm_id == before:
             raise RefusedError(f"cluster {name} is Swarm {swarm_id} already")
         if swarm_id not in found:
-            others = "".join(f"; {endpoint} manages {one}" for one, endpoint in found.items())
+            others = "".join(f"; {endpoint} manages {other}" for other, endpoint in found.items())
             raise RefusedError(f"no engine of cluster {name} manages Swarm {swarm_id}{others}")
         if before in found:
             raise RefusedError(
@@ -241,7 +254,10 @@ class ClusterRegistry:
         return _is_another_swarm(self._static.known(name), other) if other else ""
 
     async def manager(self, name: str) -> Engine:
-        """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
+        """Return a manager that has a quorum, or raise NotReadyError.
+
+        The last good one is trusted for TRUST_S. After that it is asked first, and then all others at once.
+        """
         state = await self.state(name)
         if why := await self.on_other_server(state.name):
             raise NotReadyError(why)
@@ -250,9 +266,12 @@ class ClusterRegistry:
         last, asked_s = self._last_good.get(state.name, ("", 0.0))
         if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
             return self._engines.engine(last)
-        ask = partial(self._first_good, last, state)
+        ask = partial(self._first_usable, last, state)
         round = rounds.current()
-        found = await (round.once((state.name, "manager"), ask) if round else ask())
+        if round:
+            found = await round.once((state.name, "manager"), ask)
+        else:
+            found = await ask()
         if isinstance(found, SwarmOutage):
             self._last_good.pop(state.name, None)
             raise NotReadyError(self.in_other_swarm(state.name) or str(found))
@@ -261,28 +280,30 @@ class ClusterRegistry:
         self.trust(state.name, found)
         return self._engines.engine(found)
 
-    async def _first_good(self, last: str, state: ClusterState) -> str | SwarmOutage:
+    async def _first_usable(self, last: str, state: ClusterState) -> str | SwarmOutage:
         """Return the endpoint of the first manager with a quorum, or why there is none."""
-        limit_s = self._patience_s.get(state.name, PATIENCE_S)
+        limit_s = self._probe_wait_s.get(state.name, PROBE_WAIT_S)
         names = {m.endpoint: m.name for m in state.managers}
         asked: Probes = {}
         try:
             if last in names:
                 asked[asyncio.create_task(self._probe(names[last], last, state.id))] = last
                 await asyncio.wait(asked, timeout=HEDGE_S)
-            for endpoint in [e for e in names if e != last] if not _good(asked) else ():
-                asked[asyncio.create_task(self._probe(names[endpoint], endpoint, state.id))] = endpoint
+            if not _usable_endpoint(asked):
+                for endpoint in [e for e in names if e != last]:
+                    asked[asyncio.create_task(self._probe(names[endpoint], endpoint, state.id))] = endpoint
             deadline_s = self._clock.monotonic_s() + limit_s
-            while not (good := _good(asked)) and (waiting := [task for task in asked if not task.done()]):
+            while not (good := _usable_endpoint(asked)):
+                waiting = [task for task in asked if not task.done()]
                 left_s = deadline_s - self._clock.monotonic_s()
-                if left_s <= 0:
+                if not waiting or left_s <= 0:
                     break
                 await asyncio.wait(waiting, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for task in asked:
                 task.cancel()
         silent = [endpoint for task, endpoint in asked.items() if not task.done()]
-        self._patience_s[state.name] = min(2 * limit_s, PATIENCE_MAX_S) if silent and not good else PATIENCE_S
+        self._probe_wait_s[state.name] = min(2 * limit_s, PROBE_WAIT_MAX_S) if silent and not good else PROBE_WAIT_S
         if good:
             return good
         failures = [failure for task in asked if task.done() and (failure := task.result())]
@@ -294,7 +315,10 @@ class ClusterRegistry:
         return outage
 
     def _silence(self, cluster: str, manager: str, limit_s: float) -> ManagerFailure:
-        """A manager that is slower than a short probe keeps its last answer, so that the cause does not alternate."""
+        """Describe a manager that did not respond within `limit_s`.
+
+        After a short probe it keeps its last answer, so that the reported cause does not alternate.
+        """
         if limit_s > LEADERLESS_S:
             return ManagerFailure(manager, ManagerFault.UNREACHABLE, "no response")
         earlier = self.outages[cluster].failures if cluster in self.outages else ()
@@ -302,7 +326,7 @@ class ClusterRegistry:
         return next((failure for failure in earlier if failure.name == manager), unknown)
 
     async def outage_of(self, state: ClusterState, failures: Sequence[ManagerFailure]) -> SwarmOutage:
-        """Add the cluster's origin, on which the way out depends."""
+        """Describe an outage by the managers' failures and the cluster's origin, on which the way out depends."""
         name = state.name
         if self._static.has(name):
             return SwarmOutage(name, tuple(failures), in_settings=True, other_swarm=self._static.other_swarm(name))
@@ -322,6 +346,7 @@ class ClusterRegistry:
                     self._static.doubt(name, engine.source, "a call of it failed")
 
     async def _probe(self, name: str, endpoint: str, swarm_id: str) -> ManagerFailure | None:
+        """Return why the endpoint is no working manager of this Swarm, or None if it is one."""
         return failure_of(name, await ask_info(self._engines, endpoint, None), swarm_id)
 
     async def claim_bootstrap(self, name: str, member: str, lapsed: str = "") -> ClusterState:
@@ -402,12 +427,13 @@ class ClusterRegistry:
         for known_as in (name, *(second for second, first in self._static.second_names.items() if first == name)):
             await self.forget_swarm(known_as)
         await self._store.delete(cluster_path(name), term=self._term)
-        self._standing.discard(name)
+        self._documented.discard(name)
         self._static.taken_over.discard(name)
         self._last_good.pop(name, None)
         self._changed(name)
 
     async def _update(self, name: str, change: Callable[[ClusterState], ClusterState]) -> ClusterState:
+        """Apply `change` to the cluster's document, and return the result. A conflict repeats it."""
         while True:
             stored = await self._store.get(cluster_path(name))
             before = decode(ClusterState, stored.value) if stored else ClusterState(name)
@@ -419,7 +445,7 @@ class ClusterRegistry:
                 await self._store.put(cluster_path(name), encode(after), version=version, term=self._term)
             except ConflictError:
                 continue
-            self._standing.add(name)
+            self._documented.add(name)
             if after.on_hosts:
                 self._static.taken_over.add(name)
             self._changed(name)
@@ -428,6 +454,7 @@ class ClusterRegistry:
 
 
 def _require_plain(cluster: str, infos: Mapping[str, EngineInfo | None]) -> None:
+    """Raise RefusedError unless every engine responds and is outside any Swarm."""
     for endpoint, info in infos.items():
         if info is None or info.swarm_state != "inactive":
             raise RefusedError(
@@ -436,29 +463,32 @@ def _require_plain(cluster: str, infos: Mapping[str, EngineInfo | None]) -> None
             )
 
 
-def _is_another_swarm(sight: ClusterSnapshot, other: str) -> str:
-    errors = "; ".join(e.error for e in sight.engines if e.error)
+def _is_another_swarm(snapshot: ClusterSnapshot, other: str) -> str:
+    """The message for a cluster in which only the managers of the Swarm `other` respond."""
+    errors = "; ".join(e.error for e in snapshot.engines if e.error)
     return (
-        f"the Swarm of cluster {sight.name} does not respond: {errors}. If it is gone for good, run everything on the "
-        f"new one with `skep cluster accept {sight.name} {other}`"
+        f"the Swarm of cluster {snapshot.name} does not respond: {errors}. If it is gone for good, run everything "
+        f"on the new one with `skep cluster accept {snapshot.name} {other}`"
     )
 
 
-def _good(asked: Probes) -> str:
+def _usable_endpoint(asked: Probes) -> str:
     """Return the endpoint of a usable manager, or "" if none has responded yet."""
     return next((endpoint for task, endpoint in asked.items() if task.done() and not task.result()), "")
 
 
-def _state_of(sight: ClusterSnapshot) -> ClusterState:
+def _state_of(snapshot: ClusterSnapshot) -> ClusterState:
     """Return the state of a static Swarm. Raises NotReadyError if it is not a Swarm or has not responded yet."""
-    if sight.kind is ClusterKind.UNKNOWN:
-        errors = "; ".join(e.error for e in sight.engines if e.error)
-        raise NotReadyError(f"no engine of cluster {sight.name} has responded yet{f': {errors}' if errors else ''}")
-    if sight.kind is not ClusterKind.SWARM:
-        raise NotReadyError(f"cluster {sight.name} is not a Swarm: {NO_SWARM[sight.kind]}")
-    managers = [e for e in sight.engines if e.kind is ClusterKind.SWARM and e.answers]
-    cluster_id = next((e.cluster_id for e in sight.engines if e.cluster_id), "")
-    return ClusterState(sight.name, cluster_id, managers=tuple(ClusterManager(e.source, e.endpoint) for e in managers))
+    if snapshot.kind is ClusterKind.UNKNOWN:
+        errors = "; ".join(e.error for e in snapshot.engines if e.error)
+        raise NotReadyError(f"no engine of cluster {snapshot.name} has responded yet{f': {errors}' if errors else ''}")
+    if snapshot.kind is not ClusterKind.SWARM:
+        raise NotReadyError(f"cluster {snapshot.name} is not a Swarm: {NO_SWARM[snapshot.kind]}")
+    managers = [e for e in snapshot.engines if e.kind is ClusterKind.SWARM and e.answers]
+    cluster_id = next((e.cluster_id for e in snapshot.engines if e.cluster_id), "")
+    return ClusterState(
+        snapshot.name, cluster_id, managers=tuple(ClusterManager(e.source, e.endpoint) for e in managers)
+    )
 
 
 async def _nobody() -> Collection[str]:

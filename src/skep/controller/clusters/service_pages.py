@@ -1,4 +1,8 @@
-"""Lists a workload's service and tasks. In a round, two calls serve a whole page of workloads (`rounds.py`)."""
+"""Lists a workload's service and tasks.
+
+Workloads that are reconciled together share their reads (`loop/rounds.py`). Two calls then serve a whole *page* of
+them.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -29,9 +33,9 @@ async def services_of(engine: Engine, workload: str, *, canary: bool = False) ->
 async def tasks_of(engine: Engine, service: Service) -> Sequence[Task]:
     """All tasks of a workload's service."""
     page = await _page(engine, service.name)
-    return (
-        page.tasks[service.id] if page and service.id in page.tasks else await engine.tasks({"service": [service.id]})
-    )
+    if page and service.id in page.tasks:
+        return page.tasks[service.id]
+    return await engine.tasks({"service": [service.id]})
 
 
 async def nodes_of(engine: Engine, service: Service) -> Sequence[Node]:
@@ -43,20 +47,25 @@ async def nodes_of(engine: Engine, service: Service) -> Sequence[Node]:
 
 
 async def _page(engine: Engine, workload: str) -> _Page | None:
+    """The shared listing that covers the workload, or None if it must read for itself."""
     round = rounds.current()
-    if round is None or len(names := round.page(workload)) == 1:
+    if round is None:
+        return None
+    names = round.page(workload)
+    if len(names) == 1:
         return None
     return await round.once((engine.endpoint, "services", names[0]), lambda: _read(engine, names))
 
 
 async def _read(engine: Engine, names: Sequence[str]) -> _Page | None:
-    """None if the request is rejected, for example because a service was removed between the two calls."""
+    """List a page. None if the request is rejected, for example because a service was removed between the two calls."""
     try:
         found = await engine.services({"name": [*names, *map(canary_name, names)]})
         services = {service.name: service for service in found}
         tasks: dict[str, list[Task]] = {services[name].id: [] for name in names if name in services}
-        for task in await engine.tasks({"service": list(tasks)}) if tasks else ():
-            tasks.setdefault(task.service_id, []).append(task)
+        if tasks:
+            for task in await engine.tasks({"service": list(tasks)}):
+                tasks.setdefault(task.service_id, []).append(task)
     except UnavailableError:
         raise
     except SkepError:

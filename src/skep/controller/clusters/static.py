@@ -1,7 +1,8 @@
 """Tracks the engines of static clusters: their kind, and whether they are reachable, unreachable or lost.
 
 Static clusters are defined in the settings. Their engines are probed on demand and rarely, since any successful call
-proves that an engine is reachable.
+proves that an engine is reachable. A *source* is an engine's name within its cluster. An unreachable engine is
+*silent*. After long enough it is *lost*, and its containers are replaced elsewhere.
 """
 
 import asyncio
@@ -22,9 +23,9 @@ from skep.system.logs import log
 
 # --- Lost engines and partitions
 
+# An engine is lost once both limits are reached: failed probes and seconds unreachable (W35).
 PROBES_MIN = 3
 SILENCE_MIN_S = 30.0
-"""An engine is lost once both limits are reached: failed probes and seconds unreachable (W35)."""
 
 SILENT_MAX_PERCENT = 55
 """If more of a cluster's engines are unreachable, skep assumes a network partition (W36)."""
@@ -42,7 +43,10 @@ class Silence:
 
 @dataclass(frozen=True, slots=True)
 class Brake:
-    """While `on`, no engine of the cluster is declared lost. `let_go_s`: when it last turned off (W36)."""
+    """The guard against network partitions (W36). While it is `on`, no engine of the cluster is declared lost.
+
+    `let_go_s` is when it last turned off.
+    """
 
     on: bool = False
     let_go_s: float = -inf
@@ -97,7 +101,7 @@ PROBE_S = 3.0
 """Probe interval for an unreachable engine. PROBES_MIN probes must fit into SILENCE_MIN_S."""
 
 PROBE_TIMEOUT_S = 10.0
-"""Three probes that time out take SILENCE_MIN_S."""
+"""The timeout of one probe. Three probes that time out take SILENCE_MIN_S."""
 
 PATIENCE_S = 2.0
 """How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
@@ -117,11 +121,12 @@ REASONS_MAX = 10
 class _Endpoint:
     """The probe state of one engine.
 
-    due_s: time of the next probe.
+    due_s, asked_s: time of the next probe, and of the start of the last one.
     heard_s: time of the last successful call other than a probe.
     silent_since_s, failed_probes, reasons: describe the current outage.
     other_swarm: the ID of its Swarm, if that is not the cluster's. It then counts as unreachable.
     failure: why its last probe found no manager of the cluster's Swarm.
+    with_events, destroyed: the IDs of containers with recent events, oldest first.
     """
 
     state: EngineState
@@ -134,7 +139,7 @@ class _Endpoint:
     failure: ManagerFailure | None = None
     reasons: set[str] = field(default_factory=set)
     probe: asyncio.Task[None] | None = None
-    befallen: dict[str, None] = field(default_factory=dict)
+    with_events: dict[str, None] = field(default_factory=dict)
     destroyed: dict[str, None] = field(default_factory=dict)
 
 
@@ -143,7 +148,7 @@ class _Cluster:
     """The probe state of a cluster.
 
     silent: the engines that are in an outage.
-    sight: the current state, until an engine's state changes. `shown` is the last one that was announced.
+    snapshot: the current state, until an engine's state changes. `shown` is the last one that was announced.
     probing, probed_s, announcing, wakes: the batches of a large cluster.
     swarm_id: the Swarm that its managers must belong to, or "" for any. With it, the cluster stays a Swarm.
     """
@@ -153,7 +158,7 @@ class _Cluster:
     locations: ContainerLocations
     swarm_id: str = ""
     silent: dict[str, _Endpoint] = field(default_factory=dict)
-    sight: ClusterSnapshot | None = None
+    snapshot: ClusterSnapshot | None = None
     probing: asyncio.Task[object] | None = None
     probed_s: float = -inf
     announcing: bool = False
@@ -169,7 +174,7 @@ class _Cluster:
     def update(self, endpoint: _Endpoint, state: EngineState) -> None:
         if state != endpoint.state:
             endpoint.state = state
-            self.sight = None
+            self.snapshot = None
 
 
 class StaticClusters:
@@ -185,7 +190,10 @@ class StaticClusters:
         self._clock = clock
         self._changed = changed
         self._turnstile = Turnstile()
-        self._clusters = {c.name: _Cluster(c.name, e, ContainerLocations(e)) for c in static for e in [_endpoints(c)]}
+        self._clusters: dict[str, _Cluster] = {}
+        for cluster in static:
+            endpoints = _endpoints(cluster)
+            self._clusters[cluster.name] = _Cluster(cluster.name, endpoints, ContainerLocations(endpoints))
         self.taken_over: set[str] = set()
         """The clusters whose managers a group of hosts holds. They do not count as static while it does."""
         self.second_names: dict[str, str] = {}
@@ -200,6 +208,7 @@ class StaticClusters:
         return tuple(name for name in self._clusters if name not in self.taken_over)
 
     def has(self, name: str) -> bool:
+        """Whether the cluster counts as static: it is in the settings, and neither taken over nor a second name."""
         return name in self._clusters and name not in self.taken_over and name not in self.second_names
 
     def defines(self, name: str) -> bool:
@@ -216,7 +225,7 @@ class StaticClusters:
         if swarm_id == cluster.swarm_id:
             return
         cluster.swarm_id = swarm_id
-        cluster.sight = None
+        cluster.snapshot = None
         for endpoint in cluster.endpoints.values():
             is_outside = endpoint.failure is not None and endpoint.failure.fault is ManagerFault.NO_SWARM
             if is_outside or endpoint.other_swarm or endpoint.state.cluster_id not in ("", swarm_id):
@@ -311,7 +320,7 @@ class StaticClusters:
 
     def mark_changed(self, name: str, source: str, container: str) -> None:
         """Record a container event that listings may not reflect yet."""
-        _remember(self._endpoint(name, source).befallen, container)
+        _remember(self._endpoint(name, source).with_events, container)
 
     def destroyed(self, name: str, source: str, container: str) -> None:
         """Record a destroy event. Listings may still show the container."""
@@ -324,14 +333,14 @@ class StaticClusters:
 
     def changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
         """Return the containers in `among` that had events."""
-        befallen = self._endpoint(name, source).befallen
-        return sorted(container for container in among if container in befallen)
+        with_events = self._endpoint(name, source).with_events
+        return sorted(container for container in among if container in with_events)
 
     def pop_changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
         """Like `changed`, but clears the events. The caller inspects each container."""
         taken = self.changed(name, source, among)
         for container in taken:
-            del self._endpoint(name, source).befallen[container]
+            del self._endpoint(name, source).with_events[container]
         return taken
 
     def heard(self, name: str, source: str) -> None:
@@ -394,7 +403,10 @@ class StaticClusters:
         self._notify(cluster)
 
     def _answered(self, cluster: _Cluster, endpoint: _Endpoint, info: EngineInfo) -> None:
-        """An engine outside the cluster's Swarm counts as unreachable: its Docker may be stopping or starting."""
+        """Record a probe's response.
+
+        An engine outside the cluster's Swarm counts as unreachable: its Docker may be stopping or starting.
+        """
         state = _described(endpoint.state, info)
         if cluster.swarm_id and state.cluster_id not in ("", cluster.swarm_id):
             cluster.update(endpoint, replace(state, cluster_id="", heard=False))
@@ -443,7 +455,7 @@ class StaticClusters:
         ]
         loss = judge(silences, len(endpoints), cluster.brake, now_s)
         if loss.partitioned != cluster.partitioned:
-            cluster.sight = None
+            cluster.snapshot = None
         cluster.partitioned = loss.partitioned
         cluster.brake = loss.brake
         for source in loss.lost:
@@ -451,6 +463,7 @@ class StaticClusters:
                 cluster.update(endpoints[source], replace(endpoints[source].state, lost=True))
 
     def _notify(self, cluster: _Cluster) -> None:
+        """Announce a possible change: at once, or for a large cluster within BATCH_S."""
         if not cluster.is_large:
             self._announce(cluster)
         elif not cluster.announcing:
@@ -467,8 +480,8 @@ class StaticClusters:
         shown = replace(seen, engines=tuple(replace(e, error="") if e.error else e for e in seen.engines))
         if shown != cluster.shown:
             same = set(cluster.shown.engines) if cluster.shown and cluster.is_large else set()
-            told = [_in_words(e) for e, plain in zip(seen.engines, shown.engines, strict=True) if plain not in same]
-            log.info("engines changed", cluster=cluster.name, kind=seen.kind, engines=told)
+            lines = [_in_words(e) for e, plain in zip(seen.engines, shown.engines, strict=True) if plain not in same]
+            log.info("engines changed", cluster=cluster.name, kind=seen.kind, engines=lines)
         elif not wakes:
             return
         cluster.shown = shown
@@ -544,11 +557,11 @@ def kind_of(info: EngineInfo) -> ClusterKind:
 
 
 def _snapshot(cluster: _Cluster) -> ClusterSnapshot:
-    if cluster.sight is None:
+    if cluster.snapshot is None:
         states = tuple(e.state for e in cluster.endpoints.values())
         kind = ClusterKind.SWARM if cluster.swarm_id else _kind_of_all(states)
-        cluster.sight = ClusterSnapshot(cluster.name, kind, states, cluster.partitioned)
-    return cluster.sight
+        cluster.snapshot = ClusterSnapshot(cluster.name, kind, states, cluster.partitioned)
+    return cluster.snapshot
 
 
 def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
@@ -561,7 +574,9 @@ def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
         return ClusterKind.UNKNOWN
     if set(kinds) <= {ClusterKind.SWARM, ClusterKind.WORKER}:
         swarms = {s.cluster_id for s in states if s.cluster_id}
-        return ClusterKind.MIXED if len(swarms) > 1 else max(kinds, key=lambda k: k is ClusterKind.SWARM)
+        if len(swarms) > 1:
+            return ClusterKind.MIXED
+        return ClusterKind.SWARM if ClusterKind.SWARM in kinds else ClusterKind.WORKER
     if len(set(kinds)) > 1 or kinds.count(ClusterKind.CLASSIC) > 1:
         return ClusterKind.MIXED
     return kinds[0]
@@ -570,4 +585,6 @@ def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
 def _in_words(state: EngineState) -> str:
     if not state.answers and not state.error:
         return f"{state.source} is being probed"
-    return f"{state.source} {'is reachable' if state.answers else 'is lost' if state.lost else 'is unreachable'}"
+    if state.answers:
+        return f"{state.source} is reachable"
+    return f"{state.source} is lost" if state.lost else f"{state.source} is unreachable"

@@ -60,7 +60,7 @@ class Place:
 class Topology:
     """Maps the given specs to clusters. Caches only the flavors' answers.
 
-    `standing` returns the clusters that need no manager group: static ones, and those of freed groups. `made_in`
+    `existing` returns the clusters that need no manager group: static ones, and those of freed groups. `made_in`
     returns the cluster of a key's existing members. It overrides the default cluster, so adding a cluster moves
     nothing. For a workload, it also overrides the spec.
     """
@@ -68,20 +68,22 @@ class Topology:
     def __init__(
         self,
         plugins: Plugins,
-        standing: Callable[[], Collection[str]] = frozenset,
+        existing: Callable[[], Collection[str]] = frozenset,
         made_in: Callable[[Key], str] = _nowhere_yet,
     ) -> None:
         self._plugins = plugins
-        self._standing = standing
+        self._existing = existing
         self._made_in = made_in
         self._cache_key = object()
 
     def places(self, documents: Sequence[SpecDocument]) -> tuple[Place, ...]:
+        """Return the place of each document, in order."""
         names = self.names(documents)
         places = ((d, self._place(d, names)) for d in documents)
         return tuple(replace(p, frees=True) if d.removed and self._frees(d) else p for d, p in places)
 
     def _frees(self, document: SpecDocument) -> bool:
+        """Whether a deletion leaves the members in their Swarm: they are hosts, and were not told to leave."""
         return not document.leave and self.lender(spec_of(document.spec)) is not None
 
     def lender(self, spec: Spec) -> LendsHosts | None:
@@ -116,7 +118,7 @@ class Topology:
 
     def names(self, documents: Iterable[SpecDocument]) -> tuple[str, ...]:
         """Return all cluster names, including clusters not formed yet."""
-        return tuple(sorted({*self._standing(), *self.formed(documents)}))
+        return tuple(sorted({*self._existing(), *self.formed(documents)}))
 
     def formed(self, documents: Iterable[SpecDocument]) -> frozenset[str]:
         """The clusters that manager groups form."""
@@ -177,12 +179,15 @@ class Topology:
         return replace_sha(spec, self._plugins.instance(spec.instance.plugin), self._plugins.flavor(spec.flavor.plugin))
 
     def _named_cluster(self, spec: GroupSpec) -> str | None:
+        """The cluster that the spec names: "" if the group joins none of skep's, and None for the default one."""
         membership = self.membership(spec)
         if membership is None:
             return ""
         if membership.role is Role.MANAGER:
             return membership.cluster or spec.id
-        return "" if membership.elsewhere else membership.cluster or None
+        if membership.elsewhere:
+            return ""
+        return membership.cluster or None
 
 
 def _worker(key: Key) -> Role | None:
@@ -212,7 +217,8 @@ def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
 def removed_first(place: Place, places: Sequence[Place]) -> str:
     """Name the objects to delete before this group. The order is workloads, workers, managers (N40)."""
     others = [p for p in places if p.cluster == place.cluster and p.key != place.key and place.cluster]
-    first = [p for p in others if p.key.kind is not Kind.GROUP and p.removed]
     if place.role is Role.MANAGER:
         first = [p for p in others if p.removed or not place.frees]
+    else:
+        first = [p for p in others if p.key.kind is not Kind.GROUP and p.removed]
     return f"{', '.join(str(p.key) for p in first)} must be deleted first" if first else ""
