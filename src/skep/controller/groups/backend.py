@@ -73,7 +73,10 @@ DOUBT_S = 1.0
 """How long any other health result is cached. This is the recheck interval of a converging group."""
 
 ROUND_S = 60.0
-"""An idle group whose flavor takes one call per machine checks them in turns, and each within about this time."""
+"""The time in which each machine of an idle group is checked, if its flavor takes one call per machine.
+
+The machines are then checked in turns.
+"""
 
 TURN_MIN = 20
 """Machines checked in one turn, at least. A smaller group checks all its machines at every poll."""
@@ -85,39 +88,44 @@ ABSENT_S = 3.0
 """A slot loses its place in the queue if it has not retried for this long."""
 
 
-PATIENCE_S = 3.0
+ENGINE_TIMEOUT_S = 3.0
 """Initial timeout for a machine's engine, so that one hanging engine does not block the group."""
 
-PATIENCE_MAX_S = 30.0
+ENGINE_TIMEOUT_MAX_S = 30.0
 """The timeout doubles up to this limit while any engine does not respond, since the host may be busy."""
 
 
 class GroupCache:
-    """One group's in-memory cache. `patience_s` is the current timeout for its machines' engines."""
+    """One group's in-memory cache of its flavor's responses and its last observation.
+
+    Health is cached for at most the polling interval `poll_s`, unless the machines take turns. `engine_timeout_s` is
+    the current timeout for its machines' engines.
+    """
 
     def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
-        """Health is cached for at most the polling interval `poll_s`, unless the machines take turns."""
         self._key = key
         self._clock = clock
         self._poll_s = poll_s
-        self.patience_s = PATIENCE_S
+        self.engine_timeout_s = ENGINE_TIMEOUT_S
         self.stopped: frozenset[str] = frozenset()
         """The machines that were stopped at the last observation."""
         self.converted: tuple[object, tuple[Member, ...]] = None, ()
         """The inputs and the members of the last observation."""
         self._nodes: dict[str, MachineNode] = {}
         self._properties = NULL
-        self._healths: dict[str, tuple[float, MemberHealth]] = {}
+        self._healths: dict[str, tuple[float, MemberHealth]] = {}  # by machine, each with the time of its check
         self._one_by_one = False
         self._checked_s = -math.inf
         self._not_ready = ""
         self._refused_s = 0.0
         self._queue: dict[str, float] = {}  # waiting slots in order, each with the time of its last attempt
-        self._first: asyncio.Event | None = None
+        self._first: asyncio.Event | None = None  # exists while one call stands for all waiting slots
 
     def heard(self, *, all_answered: bool) -> None:
         """Adjust the timeout after calling the machines' engines."""
-        self.patience_s = PATIENCE_S if all_answered else min(2 * self.patience_s, PATIENCE_MAX_S)
+        self.engine_timeout_s = (
+            ENGINE_TIMEOUT_S if all_answered else min(2 * self.engine_timeout_s, ENGINE_TIMEOUT_MAX_S)
+        )
 
     def with_last_nodes(self, observed: Observed) -> Observed:
         """While the Swarm is unreachable, keep each machine's last known node, so that a drained one stays drained."""
@@ -137,7 +145,7 @@ class GroupCache:
         known = dict(self._healths) if properties == self._properties else {}
         due = [d for d in listed if not self._is_fresh(known.get(d.id), now_s)]
         if idle and self._one_by_one and known.keys() == {d.id for d in listed} and _are_healthy(known):
-            due.sort(key=lambda d: known[d.id][0])
+            due.sort(key=lambda d: known[d.id][0])  # the oldest results first
             share = min(1.0, (now_s - self._checked_s) / ROUND_S)
             count = max(TURN_MIN, math.ceil(len(listed) * share))
             known |= await self._check(flavor, properties, due[:count], now_s)
@@ -182,11 +190,12 @@ class GroupCache:
             self._first = None
 
     def _is_turn_of(self, slot: str) -> bool:
+        """Queue the slot, and return whether it may call the flavor now."""
         now_s = self._clock.monotonic_s()
         self._queue[slot] = now_s
         self._queue = {
-            one: tried_s
-            for one, tried_s in self._queue.items()
+            queued: tried_s
+            for queued, tried_s in self._queue.items()
             if now_s - max(tried_s, self._refused_s) < ABSENT_S  # no slot retries during a flavor call
         }
         return now_s - self._refused_s >= SHARED_S and next(iter(self._queue)) == slot
@@ -195,11 +204,12 @@ class GroupCache:
         try:
             spec = await ask()
         except NotReadyError as error:
-            told = str(error) or "its flavor is not ready"
-            if told != self._not_ready:
+            reason = str(error) or "its flavor is not ready"
+            if reason != self._not_ready:
                 # InfraKit's users can see the reason only in the log.
-                log.warning("machines are waiting", key=str(self._key), reason=told)
-            self._not_ready, self._refused_s = told, self._clock.monotonic_s()
+                log.warning("machines are waiting", key=str(self._key), reason=reason)
+            self._not_ready = reason
+            self._refused_s = self._clock.monotonic_s()
             self._queue.pop(slot, None)
             self._queue[slot] = self._refused_s
             raise
@@ -263,7 +273,7 @@ class Group:
 
 
 class GroupBackend:
-    """Implements `Backend` for groups."""
+    """Translates a group's spec into desired state and a `GroupActuator`. Implements `Backend`."""
 
     def __init__(
         self,
@@ -288,7 +298,7 @@ class GroupBackend:
         self._drain_wait_s = drain_wait_s
         self._poll_s = poll_s
         self._burst = burst
-        self._memories: dict[Key, GroupCache] = {}
+        self._caches: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
         self._own = own
         self._needed_images = needed_images
@@ -321,12 +331,12 @@ class GroupBackend:
             formed=role is not Role.MANAGER or await self._may_be_formed(group),
             hold=await self._hold(group),
             hold_removal=(removed_first(group.place, places) or astray) if document.removed else "",
-            drains_max=int(role is not None and not group.ends),
+            drains_max=1 if role is not None and not group.ends else 0,
             limits=self._limits_of(group),
             own=self._own,
         )
-        memory = self._memories.setdefault(document.key, GroupCache(document.key, self._clock, self._poll_s))
-        actuator = GroupActuator(group, self._clusters, self._clock, self._drain_wait_s, self._tokens, memory)
+        cache = self._caches.setdefault(document.key, GroupCache(document.key, self._clock, self._poll_s))
+        actuator = GroupActuator(group, self._clusters, self._clock, self._drain_wait_s, self._tokens, cache)
         poll_s = None if can(group.instance, Watchable) else self._poll_s
         desired = apply_pause(desired, asked, document)
         return Resolved(
@@ -405,10 +415,9 @@ class GroupBackend:
         kept = {*group.spec.allocation.logical_ids, *(e.slot for e in record.ledger.entries)}
         before, since_s = self._lapsing.get(record.key, ("", 0.0))
         if founder != before or founder in kept:
-            before, since_s = self._lapsing[record.key] = (
-                "" if founder in kept else founder,
-                self._clock.monotonic_s(),
-            )
+            before = "" if founder in kept else founder
+            since_s = self._clock.monotonic_s()
+            self._lapsing[record.key] = (before, since_s)
         return before if self._clock.monotonic_s() - since_s >= LAPSE_S else ""
 
     async def _hold(self, group: Group) -> str:
@@ -424,7 +433,7 @@ class GroupBackend:
         return ""
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
-        self._memories.pop(document.key, None)
+        self._caches.pop(document.key, None)
         self._lapsing.pop(document.key, None)
         if self._reach:
             self._reach.forget(document.key.name)
@@ -467,14 +476,14 @@ async def _managers(group: Group, listed: Sequence[InstanceDescription]) -> tupl
     if not (reach or can(instance, Reachable)):
         return ()
 
-    async def one(machine: InstanceDescription) -> ClusterManager:
+    async def as_manager(machine: InstanceDescription) -> ClusterManager:
         endpoint = None
         if machine.life in (Life.RUNNING, Life.PENDING):
             endpoint = await instance.endpoint(machine.id) if can(instance, Reachable) else None
             endpoint = reach.endpoint(group.place, machine) if reach else endpoint
         return ClusterManager(machine.logical_id or machine.id, endpoint or "")
 
-    return tuple(await asyncio.gather(*map(one, listed)))
+    return tuple(await asyncio.gather(*map(as_manager, listed)))
 
 
 def _if_silent(health: MemberHealth) -> MemberHealth:
@@ -485,7 +494,10 @@ def _if_silent(health: MemberHealth) -> MemberHealth:
 
 
 class GroupActuator:
-    """Implements ports.Actuator for one group spec."""
+    """Lists, creates, updates and removes the machines of one group spec. Implements ports.Actuator.
+
+    `memory` carries cached responses between reconciles.
+    """
 
     def __init__(
         self,
@@ -496,19 +508,19 @@ class GroupActuator:
         tokens: TokenRotation,
         memory: GroupCache | None = None,
     ) -> None:
-        """`memory` carries cached responses between reconciles."""
         self._group = group
         self._clusters = clusters
         self._clock = clock
         self._drain_wait_s = drain_wait_s
         self._tokens = tokens
-        self._memory = memory or GroupCache(group.spec.key, clock, 0.0)
+        self._cache = memory or GroupCache(group.spec.key, clock, 0.0)
         self._seen: dict[str, InstanceDescription] = {}
         self._fingerprints: dict[tuple[str | None, str | None], str] = {}
         self._made: set[str | None] = set()
         """The requests whose creation is complete. Built-in plugins list a machine as running only then."""
 
     def _see(self, machines: Sequence[InstanceDescription]) -> None:
+        """Keep the last listing, for the actions that follow it."""
         self._seen = {d.id: d for d in machines}
         self._made = {d.tags.get(machine_identity.REQUEST_TAG) for d in machines if d.life is Life.RUNNING}
 
@@ -519,13 +531,16 @@ class GroupActuator:
         except UnavailableError as error:
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
         if group.place.role is None or not (can(group.instance, Startable) and can(group.instance, Watchable)):
-            return await self._explained(listed, self._memory.with_last_nodes(await self._examine(group, listed)))
+            return await self._explained(listed, self._cache.with_last_nodes(await self._examine(group, listed)))
         observed = await self._examine_until_a_stop(group, listed)
-        self._memory.stopped = frozenset(m.id for m in observed.members if m.life is Life.STOPPED)
-        return await self._explained(listed, self._memory.with_last_nodes(observed))
+        self._cache.stopped = frozenset(m.id for m in observed.members if m.life is Life.STOPPED)
+        return await self._explained(listed, self._cache.with_last_nodes(observed))
 
     async def _explained(self, listed: Sequence[InstanceDescription], observed: Observed) -> Observed:
-        """Ask the machines that have not joined. Host keys are forgotten only if the listing is surely complete."""
+        """Add why machines have not joined, if they are reached by address.
+
+        The host keys of former machines are forgotten only if the listing is surely complete.
+        """
         group = self._group
         if group.reach is None:
             return observed
@@ -559,7 +574,7 @@ class GroupActuator:
             await self._clock.sleep(STOPS_POLL_S)
             with suppress(SkepError):
                 listed = await group.instance.describe({machine_identity.GROUP_TAG: group.spec.id})
-                if any(d.life is Life.STOPPED and d.id not in self._memory.stopped for d in listed):
+                if any(d.life is Life.STOPPED and d.id not in self._cache.stopped for d in listed):
                     limit.reschedule(asyncio.get_running_loop().time())
                     return listed
 
@@ -596,17 +611,17 @@ class GroupActuator:
         """Convert the machines for the planner, unless they are the same as at the last observation."""
         source = self._group.spec.instance.plugin
         inputs = (self._group.spec, self._group.first, *map(tuple, (listed, healths, drifts, strays)))
-        if inputs != self._memory.converted[0]:
+        if inputs != self._cache.converted[0]:
             own = (
                 machine_identity.member(d, _if_silent(h) if drift is None else h, drift or (), source, self._made_of(d))
                 for d, h, drift in zip(listed, healths, drifts, strict=True)
             )
             others = (machine_identity.member(d, UNKNOWN_HEALTH, (), source) for d in strays)
-            self._memory.converted = inputs, (*own, *others)
-        return self._memory.converted[1]
+            self._cache.converted = inputs, (*own, *others)
+        return self._cache.converted[1]
 
     def _made_of(self, machine: InstanceDescription) -> str:
-        """Computed once for all machines that have the same hashes."""
+        """Return the machine's fingerprint. It is computed once for all machines that have the same hashes."""
         hashes = machine.tags.get(machine_identity.CONFIG_TAG), machine.tags.get(machine_identity.MASTER_CONFIG_TAG)
         if hashes not in self._fingerprints:
             self._fingerprints[hashes] = machine_identity.made_of(machine.tags, self._group.spec, self._group.first)
@@ -628,6 +643,7 @@ class GroupActuator:
             await self._clusters.manager(group.place.cluster)
 
     async def _strays(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[InstanceDescription]:
+        """Return the group's nodes that are still in the Swarm, although no listed machine stands behind them."""
         if not can(group.flavor, Joins) or group.ends:
             return ()
         properties = group.spec.flavor.properties
@@ -639,7 +655,7 @@ class GroupActuator:
     async def _healths(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
         properties = group.spec.flavor.properties
         if group.place.role is None:
-            return await self._memory.healths(group.flavor, properties, listed, idle=group.idle)
+            return await self._cache.healths(group.flavor, properties, listed, idle=group.idle)
         return await group.flavor.healthy(properties, listed) if listed else ()
 
     async def _drifts(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[tuple[str, ...] | None]:
@@ -648,7 +664,7 @@ class GroupActuator:
         if not group.spec.images or group.place.removed or not can(plugin, HoldsImages):
             return [()] * len(listed)
         drifts = await asyncio.gather(*(self._drift(group, plugin, d) for d in listed))
-        self._memory.heard(all_answered=None not in drifts)
+        self._cache.heard(all_answered=None not in drifts)
         return drifts
 
     async def _drift(
@@ -658,7 +674,7 @@ class GroupActuator:
         if description.life is not Life.RUNNING:
             return ()
         try:
-            async with asyncio.timeout(self._memory.patience_s):
+            async with asyncio.timeout(self._cache.engine_timeout_s):
                 outdated = await plugin.outdated_images(description.id, group.spec.images)
         except (TimeoutError, UnavailableError):
             return None
@@ -703,6 +719,7 @@ class GroupActuator:
             raise type(error)(redacted(str(error), [spec.init])) from error
 
     async def _boot(self, group: Group, instance: Bootable, spec: InstanceSpec, advance: Advance) -> None:
+        """Boot the machine, and load the images that it lacks."""
         machine = await instance.boot(spec)
         if can(instance, HoldsImages):
             needed = await group.needed_images(group.spec) if group.needed_images else ()
@@ -719,7 +736,7 @@ class GroupActuator:
                 return await group.flavor.prepare(group.spec.flavor.properties, spec, group.spec.allocation)
 
         if group.place.role is None:
-            return await self._memory.prepared(spec.logical_id or "", ask)
+            return await self._cache.prepared(spec.logical_id or "", ask)
         deadline_s = self._clock.monotonic_s() + PREPARE_WAIT_S
         while True:
             try:
@@ -739,6 +756,7 @@ class GroupActuator:
         raise BugError("machines do not support the stop action")
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        """Correct a machine's drift in place: its node's labels, and its images."""
         group = self._group
         if member.node and any(map(is_node_label, member.drift)):
             await self._relabel(member.node.id)

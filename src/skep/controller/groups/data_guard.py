@@ -1,5 +1,8 @@
 """Keeps groups from removing a machine or host that holds pinned data, or a copy that a move may still need.
 
+A *pin* ties a volume to the node that has its data, by a node label and a stored record. A *fallback* is the copy
+that a move leaves on the old node, until the service runs well on the new one.
+
 The planner learns each machine's volumes from its observation. That may be old or incomplete, so every step of a
 removal asks the Swarm and the store again.
 """
@@ -35,7 +38,7 @@ _OUTSIDE_THE_SWARM = frozenset({Phase.LEAVE, Phase.DESTROYED})
 
 @dataclass(frozen=True, slots=True)
 class DataGuard:
-    """Implements `Backend` around that of groups."""
+    """A `Backend` that wraps the one for groups, and guards the actuators of a Swarm's groups."""
 
     groups: Backend
     pins: Pins
@@ -49,7 +52,7 @@ class DataGuard:
         actuator = resolved.actuator
         if resolved.desired.role is None or cluster in self.pins.shared or isinstance(actuator, NowhereActuator):
             return resolved
-        known_since_s = min((one.when_s for one in document.history if one.generation == 1), default=0.0)
+        known_since_s = min((revision.when_s for revision in document.history if revision.generation == 1), default=0.0)
         advise = partial(self.adviser.advised, cluster, resolved.share.beside, record.ledger)
         return replace(resolved, actuator=_Guarded(actuator, self, cluster, known_since_s, advise))
 
@@ -71,7 +74,10 @@ def _volumes_of(member: Member, pins: Iterable[Pin]) -> set[str]:
 
 
 class _Guarded:
-    """Implements ports.Actuator. `known_since_s` is when the group was first applied, or 0 if that is long ago."""
+    """An actuator that adds each machine's volumes to the observation, and checks each removal.
+
+    `known_since_s` is when the group was first applied, or 0 if that is long ago.
+    """
 
     def __init__(
         self,
@@ -98,7 +104,7 @@ class _Guarded:
         pins = await self._guard.pins.stored(self._cluster) if self._cluster else {}
         self._is_silent = HEALTH in observed.silent
         busy = self._guard.pins.transfers.busy_nodes(self._cluster)
-        members = tuple(_with_volumes(one, pins, busy) for one in observed.members)
+        members = tuple(_with_volumes(machine, pins, busy) for machine in observed.members)
         if on_trial := {volume for member in members if member.node for volume in member.node.fallbacks}:
             with suppress(NotFoundError, NotReadyError, UnavailableError):
                 await self._end_trials(on_trial)
@@ -120,7 +126,10 @@ class _Guarded:
                     clusters.announce(cluster)
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        """A removal that meets data is undone, and ends without an error. The next plan reports the hold."""
+        """Remove a machine, unless it turns out to hold data.
+
+        Such a removal is undone, and ends without an error. The next plan reports the hold.
+        """
         if desired.removed or not self._cluster or entry.host is HostChange.DEMOTE:
             await self._inner.remove(desired, member, entry, advance)
             return
@@ -138,10 +147,13 @@ class _Guarded:
 def _in_transfer(member: Member, busy: Mapping[str, Reservation]) -> Sequence[str]:
     """The volumes that are being copied from or to the machine."""
     use = busy.get(member.node.id) if member.node else None
-    return (use.volumes or (f"scratch of stack {use.stack}",)) if use else ()
+    if not use:
+        return ()
+    return use.volumes or (f"scratch of stack {use.stack}",)
 
 
 def _with_volumes(member: Member, pins: Mapping[str, Pin], busy: Mapping[str, Reservation]) -> Member:
+    """Return the member with all volumes that keep it: pinned ones, those in transfer, and fallbacks."""
     volumes = _volumes_of(member, pins.values()).union(member.node.volumes if member.node else ())
     volumes.update(_in_transfer(member, busy), member.node.fallbacks if member.node else ())
     return replace(member, volumes=tuple(sorted(volumes))) if volumes and member.life is not Life.GONE else member
@@ -164,7 +176,7 @@ class _Removal:
         self.found: set[str] = set()
 
     async def advance(self, phase: Phase) -> None:
-        """Raises RejectedError instead of taking the step, if the machine holds data."""
+        """Permit the next step of the removal. Raises RejectedError instead if the machine holds data."""
         async with self._pins.lock(self._cluster):
             labelled = await self._ask_swarm(phase)
             stored = _volumes_of(self._member, (await self._pins.stored(self._cluster)).values())
@@ -190,7 +202,7 @@ class _Removal:
             await self._look(manager)
             self._has_looked = True
         nodes = await manager.nodes({"id": [node.id]}) if node else ()
-        return [volume for one in nodes for volume in (*volumes_on(one), *summary_of(one).fallbacks)]
+        return [volume for found in nodes for volume in (*volumes_on(found), *summary_of(found).fallbacks)]
 
     async def _look(self, manager: Engine) -> None:
         """Record the volumes of skep's services that the store lacks, as after an upgrade or a lost state."""
@@ -208,10 +220,12 @@ class _Removal:
                 await self._pins.change(self._cluster, manager, volume, pin)
 
     def _is_unaccounted(self) -> bool:
+        """Whether the machine may have been a node, although it has none now."""
         member = self._member
         return member.node is None and member.life is not Life.GONE and self._may_have_joined
 
     async def _is_own_data(self, data: SwarmData, pin: Pin) -> bool:
+        """Whether one of skep's services uses the volume, and its data is local to the node."""
         nodes = [node for node in data.nodes if node.id == pin.node_id]
         is_own = any(OWN_LABELS.issubset(service.labels) for service in data.users(pin.volume))
         return is_own and not (await self._pins.look_for(self._cluster, pin.volume, nodes)).remote

@@ -20,7 +20,10 @@ from skep.store.documents import HOMES_PATH, decode, encode, home_path, spec_of
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """`elsewhere`: the group, or the other role of its Swarm, lives on another server."""
+    """Why this server must leave a group's machines alone.
+
+    `elsewhere`: the group, or the other role of its Swarm, lives on another server.
+    """
 
     why: str
     elsewhere: bool = False
@@ -39,9 +42,10 @@ class GroupHomes:
         self._topology = topology
 
     async def begin(self) -> None:
-        """A single server that is the home of all groups of a copied store needs no homes."""
-        for stored in await self._store.list(HOMES_PATH) if self._host is None else ():
-            await self._store.delete(stored.key)
+        """Delete all homes if this is a single server. It is then the home of all groups of a copied store."""
+        if self._host is None:
+            for stored in await self._store.list(HOMES_PATH):
+                await self._store.delete(stored.key)
 
     async def elsewhere(self, spec: GroupSpec) -> str:
         """Say on which other server the group lives, or return ""."""
@@ -85,12 +89,18 @@ class GroupHomes:
         return Hold(why, elsewhere=True) if why else None
 
     async def _partners_elsewhere(self, spec: GroupSpec) -> str:
-        """Workers and their managers share a home. Otherwise no server could let the workers join."""
+        """Say on which other server the other role of the group's Swarm lives, or return "".
+
+        Workers and their managers share a home. Otherwise no server could let the workers join.
+        """
         groups = await self._catalog.list(Kind.GROUP)
         own = self._topology.place_of(spec, groups)
-        for place in self._topology.places(groups) if own.cluster else ():
+        if not own.cluster:
+            return ""
+        for place in self._topology.places(groups):
             is_partner = place.cluster == own.cluster and {place.role, own.role} == {Role.MANAGER, Role.WORKER}
-            if is_partner and (other := await self._stored(place.key)) and (why := await self.elsewhere(other)):
+            partner = await self._stored(place.key) if is_partner else None
+            if partner and (why := await self.elsewhere(partner)):
                 return why
         return ""
 
@@ -105,7 +115,10 @@ class GroupHomes:
         if home == await self._home(spec):
             return
         path = home_path(spec.key)
-        await (self._store.put(path, encode(home)) if home else self._store.delete(path))
+        if home:
+            await self._store.put(path, encode(home))
+        else:
+            await self._store.delete(path)
 
     async def noted(self, change: ChangeView) -> ChangeView:
         """Add where a changed group lives. Stores a new home at once, so that the note survives a hand-over."""
@@ -143,5 +156,6 @@ class GroupHomes:
         return decode(Home, stored.value) if stored else None
 
     async def _stays(self, spec: GroupSpec) -> bool:
+        """Whether the group's plugin creates its machines on the server's own host."""
         plugin = self._plugins.instance(spec.instance.plugin)
         return can(plugin, StaysOnHost) and await plugin.stays_on_host()

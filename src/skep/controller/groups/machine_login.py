@@ -1,4 +1,4 @@
-"""The part of Init that lets skep log in to a machine, and the reading of Init's output. No I/O.
+"""The part of Init, a machine's start-up script, that lets skep log in, and the reading of Init's output. No I/O.
 
 skep gets a user of its own, because cloud images forbid root's login, or demand a new password for it.
 """
@@ -47,7 +47,7 @@ fi
 
 
 def key_id(public_key: str) -> str:
-    """The value of `LOGIN_TAG`."""
+    """A short hash of the key. A machine carries it in `LOGIN_TAG`."""
     return hashlib.sha256(public_key.encode()).hexdigest()[:8]
 
 
@@ -56,7 +56,8 @@ def with_login(init: str, public_key: str) -> str | None:
     shebang = _SHELL.match(init)
     if shebang is None and _OTHER_FORMAT.match(init):
         return None
-    first, rest = (shebang[0].rstrip(), init[shebang.end() :]) if shebang else ("#!/bin/sh", init)
+    first = shebang[0].rstrip() if shebang else "#!/bin/sh"
+    rest = init[shebang.end() :] if shebang else init
     return f"{first}\n{_PREAMBLE.replace('KEY', public_key)}{rest}"
 
 
@@ -68,6 +69,7 @@ def last_output(output: str, flavor_properties: RawJson) -> str:
 
 
 def _scripts(value: Json) -> Iterator[str]:
+    """All strings in a JSON value, since any of them may be a script."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict | list):

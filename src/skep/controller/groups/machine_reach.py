@@ -60,12 +60,14 @@ class _Memory:
 
 
 class MachineReach:
-    """Finds the endpoints of machines, and the reasons why machines have not joined."""
+    """Finds the endpoints of machines, and the reasons why machines have not joined.
+
+    `templates` are the `node_endpoint` of each cluster.
+    """
 
     def __init__(
         self, plugins: Plugins, engines: Engines, logins: MachineLogins, templates: Mapping[str, str], clock: Clock
     ) -> None:
-        """`templates` are the `node_endpoint` of each cluster."""
         self._plugins = plugins
         self._engines = engines
         self._logins = logins
@@ -87,7 +89,7 @@ class MachineReach:
             fault = await self._fault(spec, instance, self._templates.get(place.cluster, ""))
         except (NotFoundError, UnavailableError):
             return ""  # without its plugin, the group creates nothing anyway
-        return fault and f"skep would have no way to reach the managers of group {spec.id}: {fault}"
+        return f"skep would have no way to reach the managers of group {spec.id}: {fault}" if fault else ""
 
     async def _fault(self, spec: GroupSpec, instance: InstancePlugin, template: str) -> str:
         plugin = spec.instance.plugin
@@ -130,7 +132,7 @@ class MachineReach:
         return self._endpoint(group, cluster, machine)
 
     def _endpoint(self, group: str, cluster: str, machine: InstanceDescription) -> str:
-        """Raises UnavailableError with the reason why there is none."""
+        """Return the endpoint of the machine's engine. Raises UnavailableError with the reason why there is none."""
         node = self._memory(group).nodes.get(machine.id)
         template = self._templates.get(cluster)
         known = (machine.logical_id or "", node.address if node else "")
@@ -193,6 +195,7 @@ class MachineReach:
         await self._logins.forget_host_keys(f"{group}/", {_name(group, machine) for machine in listed})
 
     async def _finding(self, spec: GroupSpec, place: Place, machine: InstanceDescription) -> tuple[float, _Finding]:
+        """Return a recent finding with its time, or look at the machine again for at most LOOK_S."""
         known = self._memory(spec.id).findings.get(machine.id)
         if known and self._clock.monotonic_s() - known[0] < FINDING_S:
             return known
@@ -216,11 +219,12 @@ class MachineReach:
 
 
 def _with_finding(member: Member, finding: _Finding, *, decides: bool) -> Member:
-    parts = (
-        member.detail,
-        finding.error and f"skep cannot reach the engine of {member.slot or member.id}: {finding.error}",
-        finding.output and member.node is None and f"Init's last output: {finding.output}",
-    )
+    """Add the finding to the member's detail. `decides`: no Swarm is formed yet that could tell its state."""
+    parts = [member.detail]
+    if finding.error:
+        parts.append(f"skep cannot reach the engine of {member.slot or member.id}: {finding.error}")
+    if finding.output and member.node is None:
+        parts.append(f"Init's last output: {finding.output}")
     detail = "; ".join(part for part in parts if part)
     return replace(member, detail=detail, unreached=decides and not finding.is_outside)
 

@@ -1,4 +1,7 @@
-"""Finds the moves that would end a group's hold, and the nodes that no data should move to."""
+"""Advises where to move the volumes that keep a group from replacing or removing a machine.
+
+Nodes that are about to leave themselves are no targets.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -25,12 +28,12 @@ async def departing_nodes(observations: Observations, groups: Iterable[Key]) -> 
 
 
 def _node_ids(members: Iterable[Member]) -> set[str]:
-    return {one.node.id for one in members if one.node}
+    return {member.node.id for member in members if member.node}
 
 
 @dataclass(frozen=True, slots=True)
 class MoveAdviser:
-    """Reads the Swarm only while a group keeps a healthy machine for its data."""
+    """Adds suggested moves to an observation. It reads the Swarm only while a healthy machine is kept for its data."""
 
     pins: Pins
     clusters: ClusterRegistry
@@ -39,17 +42,18 @@ class MoveAdviser:
     async def advised(
         self, cluster: str, beside: Iterable[Key], ledger: Ledger, desired: Desired, observed: Observed
     ) -> Observed:
-        """Add its moves to each such machine. `beside` are the Swarm's other groups."""
-        if not any(holds_data(desired, one) for one in observed.members):
+        """Add its moves to each healthy machine that is kept for its data. `beside` are the Swarm's other groups."""
+        if not any(holds_data(desired, member) for member in observed.members):
             return observed
         going = departing(desired, observed, ledger)
-        held = [one for one in going if one.healthy and one.node and holds_data(desired, one)]
+        held = [member for member in going if member.healthy and member.node and holds_data(desired, member)]
         if not held or (survey := await self._survey(cluster)) is None:
             return observed
         avoided = _node_ids(going) | await departing_nodes(self.observations, beside)
         moves = _moves(survey, sorted(_node_ids(held)), avoided)
         members = (
-            replace(one, advice=moves[one.node.id]) if one in held and one.node else one for one in observed.members
+            replace(member, advice=moves[member.node.id]) if member in held and member.node else member
+            for member in observed.members
         )
         return replace(observed, members=tuple(members))
 
@@ -62,12 +66,15 @@ class MoveAdviser:
 
 
 def _moves(survey: VolumeSurvey, sources: Iterable[str], avoided: set[str]) -> dict[str, tuple[MoveAdvice, ...]]:
-    """Each move takes its room on the target, so that the advice can be followed as a whole."""
+    """Choose a target for the volumes of each source node, by node ID.
+
+    Each move takes its room on the target, so that the advice can be followed as a whole.
+    """
     found: dict[str, tuple[MoveAdvice, ...]] = dict.fromkeys(sources, ())
     for source in filter(None, map(survey.data.node, found)):
         for volumes in movable(survey, source.id):
             nodes, obstacle = targets(survey, volumes, source)
-            target = next((one for one in nodes if one.id not in avoided), None)
+            target = next((node for node in nodes if node.id not in avoided), None)
             found[source.id] += (
                 MoveAdvice(volumes[0], name_of(target, survey.data.nodes) if target else "", obstacle),
             )

@@ -18,13 +18,13 @@ from skep.planner import hosts
 from skep.planner.hosts import HostsObservation
 from skep.ports import Advance
 
-WELL_S = 60.0
-TROUBLED_S = 5.0
-"""Pauses between two logins to a healthy host, and to any other."""
+# The pauses between two logins to a healthy host, and to any other.
+HEALTHY_PAUSE_S = 60.0
+UNHEALTHY_PAUSE_S = 5.0
 
 
 class HostActuator:
-    """Implements ports.Actuator for one group of hosts.
+    """Observes and changes the hosts of one group. Implements ports.Actuator.
 
     listed: the group that lists each host of the cluster. `listed_now` reads that from the stored specs.
     adopts: the spec was applied with --adopt.
@@ -55,10 +55,14 @@ class HostActuator:
         self._labelled: set[str] = set()
 
     async def prepare(self) -> None:
-        """Precedes the observation of a reconcile. Stores changed logins, and takes in the workers that move here."""
+        """Store changed logins, and take in the workers that move to this group.
+
+        A reconcile calls this before it observes. A dry run does not.
+        """
         group = self._group
         roster = self._parts.roster
-        self._is_dry_run, now = False, await self._listed_now()
+        now = await self._listed_now()
+        self._is_dry_run = False
         others = {address: name for address, name in now.items() if name != group.spec.id}
         self._listed = others | dict.fromkeys(group.hosts, group.spec.id)
         for address, record in (await roster.of(self._cluster)).items():
@@ -68,6 +72,7 @@ class HostActuator:
             await roster.publish(self._cluster)
 
     def _as_listed(self, record: HostRecord | None) -> HostRecord | None:
+        """Return a listed host's record with the spec's endpoint, and with this group if it is free to move."""
         host = self._group.hosts.get(record.address) if record else None
         if record is None or host is None:
             return record
@@ -76,14 +81,19 @@ class HostActuator:
 
     async def observe(self, desired: Desired) -> Observed:
         parts = self._parts
-        nodes, unreachable = (None, "") if desired.frees or self._ends else await self._nodes()
+        nodes: Mapping[str, Node] | None = None
+        unreachable = ""
+        if not (desired.frees or self._ends):
+            nodes, unreachable = await self._nodes()
         observation = await parts.observe(self._group, self._listed, nodes, unreachable)
         observed = hosts.observe(observation)
         endpoints = endpoints_of(self._group, observation.records)
-        for member in () if desired.removed else observed.members:
-            endpoint = endpoints[member.id]
-            pause_s = WELL_S if member.healthy and not parts.logins.last(endpoint).error else TROUBLED_S
-            parts.logins.refresh(self._group.plugin, endpoint, pause_s, partial(parts.wake, desired.key))
+        if not desired.removed:
+            for member in observed.members:
+                endpoint = endpoints[member.id]
+                is_well = member.healthy and not parts.logins.last(endpoint).error
+                pause_s = HEALTHY_PAUSE_S if is_well else UNHEALTHY_PAUSE_S
+                parts.logins.refresh(self._group.plugin, endpoint, pause_s, partial(parts.wake, desired.key))
         if nodes is not None:
             return observed
         return replace(observed, members=tuple(self._with_last_node(m, observation) for m in observed.members))
@@ -104,7 +114,8 @@ class HostActuator:
             has_joined = any(record.node_id for record in (await parts.roster.of(self._cluster)).values())
             if has_joined or await parts.swarm_id(self._cluster):
                 return None, str(error)
-            return parts.nodes.get(self._cluster) if self._is_dry_run else None, ""
+            nodes = parts.nodes.get(self._cluster) if self._is_dry_run else None
+            return nodes, ""
 
     def _with_last_node(self, member: Member, observation: HostsObservation) -> Member:
         record = observation.records.get(member.id)
@@ -112,16 +123,15 @@ class HostActuator:
         return replace(member, node=summary_of(node)) if node else member
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
-        await self._leave_time(desired)
-        await Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts).join(
-            advance, self._listed
-        )
+        await self._label_spec_time(desired)
+        joining = Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts)
+        await joining.join(advance, self._listed)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await Joining(self._group, self._parts, member.id, "", adopts=self._adopts).adopt()
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        await self._leave_time(desired)
+        await self._label_spec_time(desired)
         if member.node and (node := self._parts.nodes.get(self._cluster, {}).get(member.node.id)):
             await self._parts.swarm(self._cluster).relabel(node, self._group.labels)
 
@@ -129,11 +139,14 @@ class HostActuator:
         async def is_listed() -> bool:
             return entry.member in await self._listed_now()
 
-        await self._leave_time(desired)
+        await self._label_spec_time(desired)
         await Leaving(self._group, self._parts, entry, is_listed, self._drain_wait_s, ends=self._ends).run(advance)
 
-    async def _leave_time(self, desired: Desired) -> None:
-        """Label the group's nodes with the spec's time. The host of the action alone would not do: it may leave."""
+    async def _label_spec_time(self, desired: Desired) -> None:
+        """Label the group's nodes with the spec's time, which reveals a store that has gone back in time.
+
+        The host of the action alone would not do: it may leave.
+        """
 
         def has_time(node: Node) -> bool:
             return spec_ms_of(node.labels) >= desired.spec_ms

@@ -39,18 +39,23 @@ class HostGroups:
         return list(({document.key: document for document in await self._catalog.list(Kind.GROUP)} | sent).values())
 
     def among(self, documents: Sequence[SpecDocument]) -> dict[Key, HostGroup]:
+        """The groups of hosts among these documents."""
         groups = [document for document in documents if document.key.kind is Kind.GROUP]
         found = map(self._group, groups, self.topology.places(groups))
         return {group.spec.key: group for group in found if group is not None}
 
     def _group(self, document: SpecDocument, place: Place) -> HostGroup | None:
-        """A pause withholds new labels. It does not withhold the hosts, or the way to log in to them."""
+        """Read a group of hosts from its document, or return None for any other group.
+
+        A pause withholds new labels. It does not withhold the hosts, or the way to log in to them.
+        """
         spec = spec_of(document.spec)
         plugin = self.topology.lender(spec)
         if plugin is None or not isinstance(spec, GroupSpec):
             return None
         settled = spec_of(as_settled(document).spec)
-        if not isinstance(settled, GroupSpec) or not (membership := self.topology.membership(settled)):
+        membership = self.topology.membership(settled) if isinstance(settled, GroupSpec) else None
+        if not membership:
             return None
         addresses = () if document.removed else spec.allocation.logical_ids
         listed = {address: plugin.host(spec.instance.properties, address) for address in addresses}
@@ -84,6 +89,7 @@ class HostGroups:
         return await self._state(groups[spec.key], groups.values(), volumes, frees=False)
 
     async def removal_effects(self, key: Key, *, leave: bool) -> tuple[EffectView, ...]:
+        """What deleting the group would do to each host. Without `leave`, the hosts stay in their Swarm."""
         groups = self.among([replace(d, removed=True) if d.key == key else d for d in await self.stored()])
         return hosts.host_effects(*await self._state(groups[key], groups.values(), {}, frees=not leave))
 
@@ -94,7 +100,7 @@ class HostGroups:
             group, listed_by(groups, group.cluster), self.parts.nodes.get(group.cluster)
         )
         observed = hosts.observe(observation)
-        members = tuple(replace(one, volumes=volumes.get(one.id, ())) for one in observed.members)
+        members = tuple(replace(member, volumes=volumes.get(member.id, ())) for member in observed.members)
         return replace(desired_of(group, 0), frees=frees), replace(observed, members=members)
 
     async def release(self, place: Place, *, dissolved: bool = False) -> None:
@@ -140,7 +146,10 @@ class HostGroups:
 
 
 def desired_of(group: HostGroup, generation: int) -> Desired:
-    """Hosts join before others leave, so the surge is unlimited. Only the quorum rules and drains slow a change."""
+    """The desired state of a group of hosts.
+
+    Hosts join before others leave, so the surge is unlimited. Only the quorum rules and drains slow a change.
+    """
     count = len(group.hosts)
     return Desired(
         group.spec.key,
@@ -156,7 +165,7 @@ def desired_of(group: HostGroup, generation: int) -> Desired:
 
 
 class HostBackend:
-    """Implements `Backend` for groups."""
+    """A `Backend` that resolves the groups of hosts, and passes all other groups on to `machines`."""
 
     def __init__(
         self, groups: HostGroups, machines: Backend, limits: Limits, drain_wait_s: float, poll_s: float
@@ -175,7 +184,7 @@ class HostBackend:
             return await self._machines.resolve(document, record, world)
         groups = self._groups.among(world)
         places = topology.places(world)
-        place = next(one for one in places if one.key == document.key)
+        place = next(candidate for candidate in places if candidate.key == document.key)
         if (group := groups.get(document.key)) is None:
             raise BugError(f"{document.key} holds hosts that join no Swarm")
         is_formed = bool(place.cluster and await parts.swarm_id(place.cluster))
@@ -192,7 +201,7 @@ class HostBackend:
             formed=is_formed or place.role is Role.WORKER,
             hold=astray,
             hold_removal=(removed_first(place, places) or astray) if document.removed else "",
-            drains_max=int(not (ends or frees)),
+            drains_max=0 if ends or frees else 1,
             limits=self._limits,
         )
         listed = listed_by(groups.values(), place.cluster)
@@ -215,5 +224,5 @@ class HostBackend:
         if topology.lender(spec_of(document.spec)) is None:
             await self._machines.forgotten(document, world)
             return
-        place = next(one for one in topology.places(world) if one.key == document.key)
+        place = next(candidate for candidate in topology.places(world) if candidate.key == document.key)
         await self._groups.release(place, dissolved=document.leave)

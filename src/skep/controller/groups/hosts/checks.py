@@ -34,7 +34,7 @@ MANAGERS_MAX = 7
 
 @dataclass(frozen=True, slots=True)
 class _Checked:
-    """A host of the request. Without `facts`, `error` says why."""
+    """A host of the request, with the result of its login. Without `facts`, `error` says why."""
 
     group: HostGroup
     host: HostSpec
@@ -64,11 +64,11 @@ class HostChecks:
 
     async def check(self, parsed: Sequence[ParsedSpec], *, adopt: bool) -> Mapping[Key, tuple[str, ...]]:
         """Return the notes for each group. Raises InvalidError with all faults."""
-        sources = {one.spec.key: one for one in parsed if self._groups.topology.lender(one.spec)}
+        sources = {source.spec.key: source for source in parsed if self._groups.topology.lender(source.spec)}
         if not sources:
             return {}
         await self._groups.forget_unused()
-        documents = await self._groups.stored(one.spec for one in parsed)
+        documents = await self._groups.stored(source.spec for source in parsed)
         after = self._groups.among(documents)
         before = self._groups.among(await self._groups.stored())
         groups = [after[key] for key in sources]
@@ -77,11 +77,12 @@ class HostChecks:
         warnings: defaultdict[Key, list[str]] = defaultdict(list)
         notes: dict[Key, list[str]] = {}
         for name in dict.fromkeys(group.cluster for group in groups):
-            own = [one for one in checked if one.group.cluster == name]
+            own = [entry for entry in checked if entry.group.cluster == name]
             swarm = await self._swarm(name, own)
             for group in (group for group in groups if group.cluster == name):
                 why = unplaced(name, self._groups.topology.names(documents)) or await self._misnamed(group, swarm, own)
-                faults += [_fault(sources[group.spec.key], "Properties.Flavor.Properties", why)] if why else []
+                if why:
+                    faults.append(_fault(sources[group.spec.key], "Properties.Flavor.Properties", why))
                 warnings[group.spec.key] += [
                     *_group_warnings(group, own, swarm, adopt=adopt),
                     *self._in_settings(group, swarm),
@@ -89,13 +90,16 @@ class HostChecks:
                 ]
                 networks = await self._network_notes(group, own, swarm, listed_by(after.values(), name))
                 notes[group.spec.key] = [*networks, *_installs(group, checked)]
-            for one in own:
-                key = one.group.spec.key
-                index = list(one.group.hosts).index(one.host.address)
-                found = list(_faults_of(one, own, swarm, adopt=adopt))
+            for entry in own:
+                key = entry.group.spec.key
+                index = list(entry.group.hosts).index(entry.host.address)
+                found = list(_faults_of(entry, own, swarm, adopt=adopt))
                 place = f"Properties.Allocation.LogicalIDs[{index}]"
-                faults += [_fault(sources[key], place, text) for text in found if one.is_added]
-                warnings[key] += [text for text in found if not one.is_added] + await _evictions(one, swarm)
+                if entry.is_added:
+                    faults += [_fault(sources[key], place, text) for text in found]
+                else:
+                    warnings[key] += found
+                warnings[key] += await _evictions(entry, swarm)
         if faults:
             raise InvalidError(faults)
         return {key: (*(f"warning: {text}" for text in warnings[key]), *notes[key]) for key in sources}
@@ -116,7 +120,7 @@ class HostChecks:
     async def _log_in(self, groups: Sequence[HostGroup], before: Mapping[Key, HostGroup]) -> list[_Checked]:
         logins = self._parts.logins
 
-        async def one(group: HostGroup, host: HostSpec) -> _Checked:
+        async def log_in(group: HostGroup, host: HostSpec) -> _Checked:
             is_added = group.spec.key not in before or host.address not in before[group.spec.key].hosts
             is_known_dead = not is_added and bool(logins.last(host.endpoint).error)
             running = logins.refresh(group.plugin, host.endpoint, 0.0)
@@ -126,7 +130,7 @@ class HostChecks:
                 return _Checked(group, host, is_added, None, f"no response within {LOGIN_S:g} s")
             return _Checked(group, host, is_added, last.facts, last.error or "it is being set up")
 
-        return await asyncio.gather(*(one(group, host) for group in groups for host in group.hosts.values()))
+        return await asyncio.gather(*(log_in(group, host) for group in groups for host in group.hosts.values()))
 
     async def _swarm(self, name: str, checked: Sequence[_Checked]) -> _Swarm:
         """Find the cluster's Swarm. If skep knows none, it is the one that most of the listed managers lead."""
@@ -134,9 +138,9 @@ class HostChecks:
         records = await parts.roster.of(name)
         known = await parts.swarm_id(name) if name else ""
         leading = {
-            one.host.endpoint: one.facts.engine.cluster_id
-            for one in checked
-            if one.group.role is Role.MANAGER and one.facts and one.facts.engine and one.facts.engine.control
+            entry.host.endpoint: entry.facts.engine.cluster_id
+            for entry in checked
+            if entry.group.role is Role.MANAGER and entry.facts and entry.facts.engine and entry.facts.engine.control
         }
         id = known or next((found for found, _ in Counter(leading.values()).most_common(1)), "")
         if not id and not parts.clusters.is_static(name):
@@ -155,6 +159,7 @@ class HostChecks:
             return _Swarm(name, records, id, error=str(error) or f"no response within {LIST_S:g} s")
 
     def _in_settings(self, group: HostGroup, swarm: _Swarm) -> Iterator[str]:
+        """Warn if managers leave whose endpoints the settings may depend on."""
         going = [a for a, record in swarm.records.items() if record.role is Role.MANAGER and a not in group.hosts]
         if going and group.role is Role.MANAGER and self._parts.clusters.is_in_settings(swarm.name):
             yield (
@@ -163,13 +168,17 @@ class HostChecks:
             )
 
     async def _misnamed(self, group: HostGroup, swarm: _Swarm, checked: Sequence[_Checked]) -> str:
-        """New managers may take a cluster that exists only if they are its managers. A Swarm has only one name."""
-        if group.role is not Role.MANAGER or any(one.role is Role.MANAGER for one in swarm.records.values()):
+        """Return why a new group of managers cannot have its cluster's name, or "".
+
+        New managers may take a cluster that exists only if they are its managers. A Swarm has only one name.
+        """
+        if group.role is not Role.MANAGER or any(record.role is Role.MANAGER for record in swarm.records.values()):
             return ""
-        for other in await self._parts.clusters.names() if swarm.id else ():
-            if other != swarm.name and await self._parts.swarm_id(other) == swarm.id:
-                return f"the Swarm of these hosts is cluster {other}: set Cluster: {other}"
-        listed = (one.facts.node_id for one in checked if one.facts and one.group is group)
+        if swarm.id:
+            for other in await self._parts.clusters.names():
+                if other != swarm.name and await self._parts.swarm_id(other) == swarm.id:
+                    return f"the Swarm of these hosts is cluster {other}: set Cluster: {other}"
+        listed = (entry.facts.node_id for entry in checked if entry.facts and entry.group is group)
         nodes = [(swarm.nodes or {}).get(id) for id in listed]
         if not (swarm.id or swarm.error) or any(node and node.reachability for node in nodes):
             return ""
@@ -184,34 +193,35 @@ def _fault(source: ParsedSpec, path: str, message: str) -> Fault:
     return Fault(message, path, source.file, source.line_of(path))
 
 
-def _faults_of(one: _Checked, all: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
-    address = one.host.address
-    facts = one.facts
+def _faults_of(entry: _Checked, checked: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
+    address = entry.host.address
+    facts = entry.facts
     if facts is None:
-        yield f"{address}: {one.error}"
+        yield f"{address}: {entry.error}"
         return
-    yield from (f"{address}: {fault}" for fault in host_faults(one.host, facts))
-    if namesakes := _namesakes(one, facts, all, swarm):
+    yield from (f"{address}: {fault}" for fault in host_faults(entry.host, facts))
+    if namesakes := _namesakes(entry, facts, checked, swarm):
         yield (
             f"{address} has the host name {facts.hostname}, like {listing(namesakes)}. Give it its own with "
             "`hostnamectl set-hostname`"
         )
-    if facts.in_swarm and (why := _membership_fault(one, facts, swarm, adopt=adopt)):
+    if facts.in_swarm and (why := _membership_fault(entry, facts, swarm, adopt=adopt)):
         yield why
 
 
-def _namesakes(one: _Checked, facts: HostFacts, all: Sequence[_Checked], swarm: _Swarm) -> list[str]:
+def _namesakes(entry: _Checked, facts: HostFacts, checked: Sequence[_Checked], swarm: _Swarm) -> list[str]:
     """The other hosts and nodes with this host's name. Nodes that are down may be its own earlier ones."""
-    listed = {other.facts.node_id for other in all if other.facts}
-    hosts = [o.host.address for o in all if o is not one and o.facts and o.facts.hostname == facts.hostname]
+    listed = {other.facts.node_id for other in checked if other.facts}
+    hosts = [o.host.address for o in checked if o is not entry and o.facts and o.facts.hostname == facts.hostname]
     nodes = (n for n in (swarm.nodes or {}).values() if n.id not in listed and n.state != "down")
     addresses = (address_of(node) for node in nodes if node.hostname == facts.hostname)
-    return [*hosts, *(address for address in addresses if address != one.host.address)]
+    return [*hosts, *(address for address in addresses if address != entry.host.address)]
 
 
-def _membership_fault(one: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: bool) -> str:
-    address = one.host.address
-    record = swarm.records.get(one.host.address)
+def _membership_fault(entry: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: bool) -> str:
+    """Return why a host that is in a Swarm already cannot be listed, or ""."""
+    address = entry.host.address
+    record = swarm.records.get(entry.host.address)
     if record is not None and (record.node_id in ("", facts.node_id) or not facts.node_id):
         return ""
     if swarm.error:
@@ -220,23 +230,24 @@ def _membership_fault(one: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: 
     if node is None:
         trouble = facts.engine.error if facts.engine else ""
         return in_another_swarm(address, swarm.name) + (f". Its engine says: {trouble}" if trouble else "")
-    if node.role == "manager" and one.group.role is Role.WORKER:
+    if node.role == "manager" and entry.group.role is Role.WORKER:
         return f"{address} is a manager. List it in the managers' group; to demote it, move it afterwards"
-    if one.is_added and not adopt:
+    if entry.is_added and not adopt:
         return f"{address} is a node of a running Swarm. To take it over without a restart, add --adopt"
     return ""
 
 
-async def _evictions(one: _Checked, swarm: _Swarm) -> list[str]:
+async def _evictions(entry: _Checked, swarm: _Swarm) -> list[str]:
     """Warn of the containers that the host's new role or labels drive off its node."""
-    group = one.group
-    address = one.host.address
-    record = swarm.records.get(one.host.address)
-    node = (swarm.nodes or {}).get(record.node_id if record else one.facts.node_id if one.facts else "")
+    group = entry.group
+    address = entry.host.address
+    record = swarm.records.get(entry.host.address)
+    reported_id = entry.facts.node_id if entry.facts else ""
+    node = (swarm.nodes or {}).get(record.node_id if record else reported_id)
     if swarm.manager is None or node is None:
         return []
     node = node if record else disowned(node, group.labels)
-    role = group.role if one.is_added else Role(node.role)
+    role = group.role if entry.is_added else Role(node.role)
     if role == node.role and not label_drift(node, group.labels):
         return []
     try:
@@ -255,19 +266,23 @@ def _fixed_pool(group: HostGroup, before: HostGroup | None, swarm: _Swarm) -> It
 
 def _installs(group: HostGroup, checked: Sequence[_Checked]) -> Iterator[str]:
     bare = [
-        one.host for one in checked if one.group is group and one.is_added and one.facts and not one.facts.has_docker
+        entry.host
+        for entry in checked
+        if entry.group is group and entry.is_added and entry.facts and not entry.facts.has_docker
     ]
     if bare:
         yield f"skep installs Docker on {listing([host.address for host in bare])} (Install: {bare[0].install})"
 
 
 def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
+    """Warn of cloned hosts, a poor number of managers, and nodes that an adoption leaves out."""
     machines: defaultdict[str, list[_Checked]] = defaultdict(list)
-    for one in checked:
-        machines[one.facts.machine_id if one.facts else ""].append(one)
+    for entry in checked:
+        machines[entry.facts.machine_id if entry.facts else ""].append(entry)
     for twins in (found for id, found in machines.items() if id and len(found) > 1 and found[0].group is group):
+        addresses = [entry.host.address for entry in twins]
         yield (
-            f"{listing([one.host.address for one in twins])} have the same /etc/machine-id, as clones of one disk do. "
+            f"{listing(addresses)} have the same /etc/machine-id, as clones of one disk do. "
             "Give each its own with `systemd-machine-id-setup`"
         )
     if group.role is not Role.MANAGER:
@@ -277,6 +292,7 @@ def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm
         yield f"{count} managers tolerate no more failures than {count - 1}: use an odd number"
     elif count > MANAGERS_MAX:
         yield f"{count} managers make the Swarm slow: use at most {MANAGERS_MAX}"
-    managed = {one.facts.node_id for one in checked if one.facts} | {r.node_id for r in swarm.records.values()}
-    if adopt and (others := sorted(n.name for n in (swarm.nodes or {}).values() if n.id not in managed)):
+    managed = {entry.facts.node_id for entry in checked if entry.facts} | {r.node_id for r in swarm.records.values()}
+    others = sorted(n.name for n in (swarm.nodes or {}).values() if n.id not in managed)
+    if adopt and others:
         yield f"these files do not list the nodes {listing(others)}, which stay as they are"

@@ -65,10 +65,12 @@ def _why_left_out(node: Node, groups: Mapping[str, str]) -> str:
 def _group(
     cluster: str, role: Role, nodes: Sequence[Node], logins: Mapping[str, SshTarget], user: str
 ) -> Iterator[str]:
+    """The YAML lines of one group."""
     yield from (f"ID: {_text(f'{cluster}-{role}s')}", "Properties:", "  Allocation:", "    LogicalIDs:")
     yield from (f"      - {_text(address_of(node))}  # {_shown(node)}" for node in nodes)
     yield from ("  Instance:", "    Plugin: instance-ssh", "    Properties:")
-    yield from [f"      User: {_text(user)}  # root, or sudo without a password"] if user else ()
+    if user:
+        yield f"      User: {_text(user)}  # root, or sudo without a password"
     yield "      Install: distribution  # for hosts that you add later"
     names = {address_of(node): _ssh_name(logins[node.id], user) for node in nodes if node.id in logins}
     if others := [f"        {_text(address)}: {_text(name)}" for address, name in names.items() if name != address]:
@@ -78,7 +80,9 @@ def _group(
 
 def _ssh_name(login: SshTarget, user: str) -> str:
     host = f"[{login.host}]" if ":" in login.host else login.host
-    return (f"{login.user}@" if login.user not in ("", user) else "") + host + (f":{login.port}" if login.port else "")
+    other_user = f"{login.user}@" if login.user not in ("", user) else ""
+    port = f":{login.port}" if login.port else ""
+    return other_user + host + port
 
 
 def _shown(node: Node) -> str:

@@ -27,7 +27,10 @@ FAILURES_SHOWN = 2
 
 @dataclass(frozen=True, slots=True)
 class HostGroup:
-    """`hosts` are those that the spec lists, by address. A deleted group has none."""
+    """A group of hosts, as its spec describes it.
+
+    `hosts` are those that the spec lists, by address. A deleted group has none.
+    """
 
     spec: GroupSpec
     plugin: LendsHosts
@@ -44,7 +47,7 @@ def listed_by(groups: Iterable[HostGroup], cluster: str) -> dict[str, str]:
 
 
 class HostParts:
-    """The surroundings of all groups of hosts."""
+    """The collaborators and caches that all groups of hosts share."""
 
     def __init__(
         self,

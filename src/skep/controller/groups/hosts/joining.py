@@ -71,6 +71,7 @@ class Joining:
         await self._take(await self._node(facts), facts)
 
     async def _checked(self, host: HostSpec) -> HostFacts:
+        """Return the host's recent facts. Raises RejectedError if the login fails or the host is unfit."""
         facts = await self._parts.logins.facts(self._group.plugin, host.endpoint)
         if faults := list(host_faults(host, facts)):
             raise RejectedError("; ".join(faults))
@@ -101,7 +102,10 @@ class Joining:
         await self._parts.roster.update(self._cluster, host.address, claimed)
 
     async def _take(self, node: Node, facts: HostFacts) -> None:
-        """Labels that an earlier spec has set become the people's own, unless this spec has them too."""
+        """Record the node as this group's.
+
+        Labels that an earlier spec has set become the people's own, unless this spec has them too.
+        """
         wanted = self._group.labels
         if await self._record() is None and disowned(node, wanted) != node:
             await self._swarm.update(
@@ -114,12 +118,15 @@ class Joining:
     # --- Docker
 
     async def _install(self) -> HostFacts:
-        """Managers join a running Swarm one at a time, so the first installs Docker on those that wait."""
+        """Install Docker, and return the facts after that.
+
+        Managers join a running Swarm one at a time, so the first also installs Docker on those that wait.
+        """
         plugin = self._group.plugin
         host = self._host
         records = await self._parts.roster.of(self._cluster)
         are_queued = self._is_manager and await self._parts.swarm_id(self._cluster)
-        waiting = [one for one in self._group.hosts.values() if are_queued and one.address not in records]
+        waiting = [other for other in self._group.hosts.values() if are_queued and other.address not in records]
         await asyncio.gather(plugin.install(host), *map(self._install_ahead, waiting))
         facts = await self._parts.logins.facts(plugin, host.endpoint, age_max_s=0)
         if facts.engine is None:
@@ -152,7 +159,10 @@ class Joining:
         logins.forget(host.endpoint)
         if facts.in_swarm:
             await engine.leave_swarm()
-        await (engine.init_swarm(host.address, pool) if founds else self._join_swarm())
+        if founds:
+            await engine.init_swarm(host.address, pool)
+        else:
+            await self._join_swarm()
         return logins.note(host.endpoint, replace(facts, engine=await engine.info()))
 
     async def _await_turn(self) -> bool:
@@ -170,13 +180,16 @@ class Joining:
         raise RejectedError(f"group {self._group.spec.id} was freed")
 
     async def _is_founder(self) -> bool:
-        """The first manager that is ready founds the Swarm, if all others were seen outside of any Swarm (N9)."""
+        """Claim the right to found the Swarm, and return whether this host has it.
+
+        The first manager that is ready founds the Swarm, if all others were seen outside of any Swarm (N9).
+        """
         parts = self._parts
         address = self._host.address
         records = await parts.roster.of(self._cluster)
         if parts.clusters.is_static(self._cluster) or any(record.node_id for record in records.values()):
             return False
-        for other in (one for one in self._group.hosts.values() if one.address not in records):
+        for other in (host for host in self._group.hosts.values() if host.address not in records):
             try:
                 facts = await parts.logins.facts(self._group.plugin, other.endpoint)
             except RejectedError as error:
@@ -191,7 +204,10 @@ class Joining:
         return not state.id and state.bootstrap == address
 
     async def _join_swarm(self) -> None:
-        """The token goes from the manager's engine to the host's in the body of a request."""
+        """Join through a reachable manager, preferably the leader.
+
+        The token goes from the manager's engine to the host's in the body of a request.
+        """
         manager = await self._swarm.manager()
         host = self._host
         tokens, managers = await asyncio.gather(manager.join_tokens(), manager.nodes(MANAGERS))
@@ -217,8 +233,10 @@ class Joining:
             await parts.clusters.register_hosts(self._cluster, managers, info.cluster_id)
             if await parts.swarm_id(self._cluster) == info.cluster_id:
                 parts.clusters.trust(self._cluster, host.endpoint)
-        for node in await (await self._swarm.manager()).nodes({"id": [facts.node_id]}) if facts.node_id else ():
-            return node
+        if facts.node_id:
+            manager = await self._swarm.manager()
+            if nodes := await manager.nodes({"id": [facts.node_id]}):
+                return nodes[0]
         if info and info.swarm_state == "pending":
             raise NotReadyError(f"{host.address} is still joining")
         raise RejectedError(in_another_swarm(host.address, self._cluster))

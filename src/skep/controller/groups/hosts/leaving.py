@@ -48,6 +48,7 @@ class Leaving:
         self._swarm = parts.swarm(group.cluster)
 
     async def run(self, advance: Advance) -> None:
+        """Carry out the entry's change. If it is rejected, or the host is listed again, the host stays in its group."""
         change = self._entry.host
         record = await self._update(lambda own: None if change is HostChange.FREE else replace(own, leaving=True))
         if change is HostChange.FREE or (record and record.group != self._group.spec.id):
@@ -81,7 +82,7 @@ class Leaving:
         observed = await self._observe()
         node = observed.node_of(self._address)
         voters = [n for n in (observed.nodes or {}).values() if n.reachability]
-        others = sum(one.reachability == "reachable" and one is not node for one in voters)
+        others = sum(voter.reachability == "reachable" and voter is not node for voter in voters)
         if node and node.reachability and not may_remove_unreachable(others, len(voters)):
             raise RejectedError(
                 f"without {self._address}, only {others} of {len(voters) - 1} managers would be reachable. Bring the "
@@ -90,7 +91,7 @@ class Leaving:
         return node
 
     async def _demote(self, advance: Advance) -> None:
-        """The host keeps its node and its tasks. The group that lists it takes it from here."""
+        """Make a manager a worker. It keeps its node and its tasks, and the group that lists it takes it from here."""
         if node := await self._removable_node():
             await self._swarm.demote(node, advance)
         await self._update(lambda own: replace(own, role=Role.WORKER, leaving=False))
@@ -125,7 +126,7 @@ class Leaving:
         await self._update(lambda _: None)
 
     async def _remove(self, node: Node, advance: Advance) -> None:
-        """A node that stays after all takes tasks again."""
+        """Drain and remove the node. If it stays after all, it takes tasks again."""
 
         async def unless_listed(phase: Phase) -> None:
             if await self._is_listed():
@@ -149,7 +150,8 @@ class Leaving:
         try:
             info = await engine.info()
             is_joining = not node_id and info.swarm_state in ("pending", "error")
-            if is_joining or (info.swarm_state != "inactive" and node_id and info.node_id in ("", node_id)):
+            is_this_node = info.swarm_state != "inactive" and node_id and info.node_id in ("", node_id)
+            if is_joining or is_this_node:
                 await engine.leave_swarm()
         except (RejectedError, UnavailableError) as error:
             self._parts.events.say(

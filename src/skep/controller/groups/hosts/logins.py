@@ -10,7 +10,7 @@ from skep.model.hosts import HostFacts
 from skep.ports import Clock, LendsHosts
 
 RECENT_S = 5.0
-"""An action may rely on a login of this age, such as that of the apply. Docker itself refuses a second Swarm."""
+"""The age up to which an action relies on a login, such as that of the apply. Docker itself refuses a second Swarm."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,8 @@ class HostLogins:
     async def facts(self, plugin: LendsHosts, endpoint: str, age_max_s: float = RECENT_S) -> HostFacts:
         """Return facts that are at most so old. Raises RejectedError if the login fails."""
         since_s = self._clock.monotonic_s() - age_max_s
-        if (last := self.last(endpoint)).facts is None or last.began_s <= since_s:
+        last = self.last(endpoint)
+        if last.facts is None or last.began_s <= since_s:
             await self._log_in(plugin, endpoint, None)
         if (facts := self.last(endpoint).facts) is None:
             raise RejectedError(self.last(endpoint).error)
@@ -81,7 +82,7 @@ class HostLogins:
         except SkepError as caught:
             error = str(caught)
         before = self.last(endpoint)
-        if began_s < before.began_s:
+        if began_s < before.began_s:  # a later login, `note` or `forget` has overtaken this one
             return
         failures = before.failures + 1 if error else 0
         self._last[endpoint] = Login(began_s, self._clock.monotonic_s(), facts, error, failures)
@@ -90,4 +91,5 @@ class HostLogins:
 
 
 def _state(facts: HostFacts | None) -> tuple[object, ...]:
+    """The facts whose change is worth a reconcile."""
     return (facts.machine_id, facts.has_docker, facts.node_id, facts.outside_swarms) if facts else ()

@@ -11,11 +11,11 @@ from skep.planner.explain.object_problems import listing
 from skep.ports import Engine
 
 Hosts = Mapping[str, HostFacts]
-"""By the address that the Swarm uses."""
+"""The facts of hosts, by the address that the Swarm uses."""
 
 
 def pool_notes(pool: str, hosts: Hosts) -> Iterator[str]:
-    """For a Swarm that is about to be founded. Docker's default, "", needs no note."""
+    """Describe the address pool of a Swarm that is about to be founded. Docker's default, "", needs no note."""
     if text := overlap_text(ranges([pool]), {address: facts.ranges for address, facts in hosts.items()}):
         yield f"warning: the address pool {text}, which containers may not reach then. Set another AddressPool"
     elif pool:
@@ -23,7 +23,7 @@ def pool_notes(pool: str, hosts: Hosts) -> Iterator[str]:
 
 
 async def overlap_notes(manager: Engine, added: Hosts) -> list[str]:
-    """For hosts that are added to a running Swarm."""
+    """Warn of the networks of a running Swarm that overlap those of the added hosts."""
     try:
         networks = overlays(await manager.cluster_objects("network")) if added else []
     except SkepError as error:
@@ -37,7 +37,7 @@ async def overlap_notes(manager: Engine, added: Hosts) -> list[str]:
 
 
 def exposure_notes(hosts: Hosts, members: Collection[str]) -> Iterator[str]:
-    """`members` are the addresses of all hosts and nodes of the cluster."""
+    """Warn of hosts with public addresses. `members` are the addresses of all hosts and nodes of the cluster."""
     if exposed := [address for address, facts in hosts.items() if public(facts.addresses)]:
         advice = firewall_advice(public(address for facts in hosts.values() for address in facts.addresses), members)
         yield f"warning: on {listing(exposed)}, {EXPOSED}; {advice}"

@@ -18,7 +18,10 @@ Change = Callable[[HostRecord | None], HostRecord | None]
 
 
 class Roster:
-    """One record for each host, so that a host changes its group with one write. A record ends with its group."""
+    """The stored records of hosts.
+
+    Each host has its own, so that it changes its group with one write. A record ends with its group.
+    """
 
     def __init__(self, store: LeaderStore, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
         self._store = store
@@ -60,10 +63,11 @@ class Roster:
             return after
 
     async def publish(self, cluster: str) -> None:
-        """Let the cluster be reached through its joined managers. This also finds it again after a restore."""
+        """Store the joined managers as the cluster's endpoints. This also finds the cluster again after a restore."""
         async with self._writing:
             joined = [r for r in (await self.of(cluster)).values() if r.role is Role.MANAGER and r.node_id]
-            if staying := [record for record in joined if not record.leaving] or joined:
+            staying = [record for record in joined if not record.leaving] or joined
+            if staying:
                 managers = tuple(ClusterManager(record.address, record.endpoint) for record in staying)
                 await self._clusters.register_hosts(cluster, managers, staying[0].swarm_id)
 
