@@ -17,7 +17,10 @@ def container_build(container: Container) -> str:
 
 
 def task_build(task: Task, record: Record) -> str:
-    """A Swarm does not report the ID behind a bare tag, so this takes the ID that the tag had when skep pinned it."""
+    """The digest that the task runs, or else the ID of its image.
+
+    A Swarm does not report the ID behind a bare tag, so this takes the ID that the tag had when skep pinned it.
+    """
     pins = ((record.image, record.image_id), (record.settled_image, record.settled_image_id))
     return build_of(task.image) or next((build_of(id) for image, id in pins if same_image(image, task.image)), "")
 
@@ -45,7 +48,8 @@ def _running(seen: LastReconcile, record: Record) -> Iterator[tuple[float, str, 
         for task in {task.image: task for task in tasks}.values():
             yield task.created_s, task.image, task_build(task, record)
     elif isinstance(seen.actuator, ContainerActuator):
-        containers = (one.container for one in seen.actuator.found if one.container.state == "running")
-        in_order = sorted(containers, key=lambda one: one.created_s)
-        for one in {(one.image, one.image_id): one for one in in_order}.values():
-            yield one.created_s, one.image, container_build(one)
+        containers = (found.container for found in seen.actuator.found if found.container.state == "running")
+        in_order = sorted(containers, key=lambda container: container.created_s)
+        newest = {(container.image, container.image_id): container for container in in_order}
+        for container in newest.values():
+            yield container.created_s, container.image, container_build(container)

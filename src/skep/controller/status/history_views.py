@@ -30,12 +30,12 @@ def history_view(
     is_stack = document.key.kind is Kind.STACK
 
     def view(newer: Revision | None, revision: Revision, before: Revision | None) -> RevisionView:
-        result = _deploy_result(document, revision) if is_stack else _rollout_result(document, revision, newer, record)
-        changed = (
-            _deploy_changes(before, revision)
-            if is_stack
-            else _changed(before, revision, values, hidden=hide is not None)
-        )
+        if is_stack:
+            result = _deploy_result(document, revision)
+            changed = _deploy_changes(before, revision)
+        else:
+            result = _rollout_result(document, revision, newer, record)
+            changed = _changed(before, revision, values, hidden=hide is not None)
         return RevisionView(
             revision.generation,
             revision.who,
@@ -50,6 +50,7 @@ def history_view(
             newer is not None and _is_restorable(document, revision),
         )
 
+    # Each revision comes with its newer and its older neighbour.
     return tuple(map(view, (None, *history), history, (*history[1:], None)))
 
 
@@ -82,14 +83,19 @@ def _deploy_result(document: SpecDocument, revision: Revision) -> str:
 
 
 def _rollout_result(document: SpecDocument, revision: Revision, newer: Revision | None, record: Record) -> str:
-    """A generation that is missing between two kept revisions changed only the count."""
+    """How the rollout of a workload's or group's revision has ended, or "" if that is no longer known.
+
+    A generation that is missing between two kept revisions changed only the count.
+    """
     if revision.deploy and revision.deploy.failed:
         return "failed"
     complete = complete_generations(record)
     end = newer.generation if newer else math.inf
     if any(revision.generation <= generation < end for generation in complete):
         return "succeeded"
-    if (newer.automatic or revision.generation in record.failed) if newer else _has_stopped(document, record):
+    if newer and (newer.automatic or revision.generation in record.failed):
+        return "failed"
+    if not newer and _has_stopped(document, record):
         return "failed"
     is_forgotten = newer and revision.generation < min(complete, default=math.inf)
     return "" if is_forgotten else _unfinished(document, revision)
@@ -113,13 +119,16 @@ def _deploy_changes(before: Revision | None, revision: Revision) -> tuple[str, .
     failed = (f"{name} failed after the deploy" for name in deploy.failed_later)
     if deploy.restores:
         return (*failed, f"rollback to generation {deploy.restores}")
-    return tuple(dict.fromkeys((*failed, *deploy.changes, *(_moved_tags(before, revision) if before else ()))))
+    moved = _moved_tags(before, revision) if before else ()
+    return tuple(dict.fromkeys((*failed, *deploy.changes, *moved)))
 
 
 def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
     """Describe the services of a stack whose unchanged tag has resolved to another image."""
-    earlier = {(one.service, one.image_spec): one.identity for one in before.deploy.images} if before.deploy else {}
-    for one in revision.deploy.images if revision.deploy else ():
-        old = earlier.get((one.service, one.image_spec), one.identity)
-        if old != one.identity:
-            yield image_change(one.service, f"@{old}", f"@{one.identity}")
+    if not before.deploy or not revision.deploy:
+        return
+    earlier = {(image.service, image.image_spec): image.identity for image in before.deploy.images}
+    for image in revision.deploy.images:
+        old = earlier.get((image.service, image.image_spec), image.identity)
+        if old != image.identity:
+            yield image_change(image.service, f"@{old}", f"@{image.identity}")

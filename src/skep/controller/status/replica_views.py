@@ -62,19 +62,19 @@ def with_containers(
     view: KeyView, seen: LastReconcile, actuator: ContainerActuator, ledger: Ledger, now: Now
 ) -> KeyView:
     """Add a row for each existing or missing container, and `host:port` for each published port."""
-    sight = actuator.snapshot()
+    snapshot = actuator.snapshot()
     found = {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
-    look = outlook_of(seen, ledger, now, actuator.losses())
-    page = _ContainerRows(view.name, seen, look, found, hosts_of(sight), names_of(sight), silent_s, now)
+    forecast = outlook_of(seen, ledger, now, actuator.losses())
+    rows = _ContainerRows(view.name, seen, forecast, found, hosts_of(snapshot), names_of(snapshot), silent_s, now)
     running = [f for f in actuator.found if f.container.state == "running"]
-    there = [page.row(m) for m in sorted(seen.observed.members, key=_order) if m.id in page.found]
-    missing = [page.missing(o) for o in look.openings if not look.is_shown_on_exited_row(o)]
+    there = [rows.row(m) for m in sorted(seen.observed.members, key=_order) if m.id in rows.found]
+    missing = [rows.missing(o) for o in forecast.openings if not forecast.is_shown_on_exited_row(o)]
     return replace(
         view,
         members=(*there, *missing),
-        endpoints=tuple(address for f in running for address in page.addresses(f)),
-        waiting=(*view.waiting, *_lost(sight, silent_s), *_others(actuator)),
+        endpoints=tuple(address for f in running for address in rows.addresses(f)),
+        waiting=(*view.waiting, *_lost(snapshot, silent_s), *_others(actuator)),
     )
 
 
@@ -89,17 +89,19 @@ def _order(member: Member) -> tuple[int, int, str, str]:
     return (_ORDER.index(member.life), len(slot), slot, member.id)
 
 
-def names_of(sight: ClusterSnapshot) -> Mapping[str, str]:
+def names_of(snapshot: ClusterSnapshot) -> Mapping[str, str]:
     """Return unique hostnames to display for engines that would otherwise be shown by URL."""
-    often = Counter(e.hostname for e in sight.engines)
-    return {e.source: e.hostname for e in sight.engines if "://" in e.source and e.hostname and often[e.hostname] == 1}
+    often = Counter(e.hostname for e in snapshot.engines)
+    return {
+        e.source: e.hostname for e in snapshot.engines if "://" in e.source and e.hostname and often[e.hostname] == 1
+    }
 
 
-def hosts_of(sight: ClusterSnapshot) -> Mapping[str, str]:
+def hosts_of(snapshot: ClusterSnapshot) -> Mapping[str, str]:
     """Return the host of each engine's published ports. A classic Swarm does not report its nodes' addresses."""
-    if sight.kind is ClusterKind.CLASSIC:
+    if snapshot.kind is ClusterKind.CLASSIC:
         return {}
-    return {e.source: host for e in sight.engines if (host := _host(e.endpoint))}
+    return {e.source: host for e in snapshot.engines if (host := _host(e.endpoint))}
 
 
 def _host(endpoint: str) -> str:
@@ -110,9 +112,11 @@ def _host(endpoint: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _ContainerRows:
+    """Builds the rows of a workload on plain Engines. `hosts`, `names` and `silent_s` are by engine."""
+
     name: str
     seen: LastReconcile
-    look: Forecast
+    forecast: Forecast
     found: Mapping[str, Found]
     hosts: Mapping[str, str]
     names: Mapping[str, str]
@@ -121,7 +125,7 @@ class _ContainerRows:
 
     def row(self, member: Member) -> MemberView:
         found = self.found[member.id]
-        ended = self.look.restarts(member.slot)
+        ended = self.forecast.restarts(member.slot)
         view = MemberView(
             id=member.id[:12],
             slot=f"{self.name}.{member.slot}",
@@ -132,19 +136,19 @@ class _ContainerRows:
             node=self._node(found),
             address=next(iter(self.addresses(found)), ""),
             age_s=max(0.0, self.now.wall_s - member.created_s) if member.created_s else 0.0,
-            doing=self._doing(self.look.entry_of(member)),
+            doing=self._doing(self.forecast.entry_of(member)),
             detail=self._detail(member, ended),
             restarts=ended.count if ended else 0,
             last_error=self._error(member, ended),
             image=found.container.image,
             build=container_build(found.container),
         )
-        return with_next(view, self.look.of(member), self.now)
+        return with_next(view, self.forecast.of(member), self.now)
 
     def missing(self, opening: MissingMember) -> MemberView:
         """Build the row of a missing replica. A pending creation supplies its node."""
         entry = opening.entry
-        ended = self.look.restarts(opening.slot)
+        ended = self.forecast.restarts(opening.slot)
         source = entry.source if entry else ""
         view = MemberView(
             id="",
@@ -187,12 +191,12 @@ class _ContainerRows:
         return ended.message if ended else ""
 
 
-def _lost(sight: ClusterSnapshot, silent_s: Mapping[str, float]) -> tuple[str, ...]:
+def _lost(snapshot: ClusterSnapshot, silent_s: Mapping[str, float]) -> tuple[str, ...]:
     """Describe the lost engines. Their containers have no rows until they return (W35)."""
     return tuple(
         f"{e.source} is lost: unreachable for {lasting(silent_s.get(e.source, 0.0))}. Its containers are replaced "
         f"elsewhere, and the surplus is removed when it returns ({e.error})"
-        for e in sight.engines
+        for e in snapshot.engines
         if e.lost
     )
 
@@ -225,7 +229,7 @@ _NEXT = {
 """The next step of a live task, by its state."""
 
 _NEXT_WITHOUT_CHECK = _NEXT | {"starting": "counts as available when the Swarm reports it as running"}
-"""For a spec without a health check. Its image may still have one."""
+"""The next steps for a spec without a health check. Its image may still have one."""
 
 
 async def with_tasks(view: KeyView, actuator: ServiceActuator, record: Record, now: Now) -> KeyView:
@@ -255,6 +259,8 @@ def tasks_by_replica(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence
 
 @dataclass(frozen=True, slots=True)
 class _TaskRows:
+    """Builds the rows of a workload on a Swarm. `nodes` are by ID."""
+
     view: KeyView
     workload: Workload
     record: Record
@@ -268,13 +274,13 @@ class _TaskRows:
         found: list[MemberView] = []
         for _, tasks in sorted(places.items()):
             shown = [t for t in tasks if t.desired_state in LIVE]
-            if not shown and spare > 0 and self._is_told(tasks[-1]):
+            if not shown and spare > 0 and self._is_shown(tasks[-1]):
                 shown = [tasks[-1]]
-                spare = spare - 1
+                spare -= 1
             found += [self._row(t, [other for other in tasks if other.id != t.id]) for t in shown]
         return found
 
-    def _is_told(self, task: Task) -> bool:
+    def _is_shown(self, task: Task) -> bool:
         """Whether to show the last task of a replica that has no live task."""
         return task.desired_state != "remove" and (task.state in EXITED_STATES or self._was_stopped(task))
 
@@ -347,7 +353,7 @@ def _is_live(tasks: Sequence[Task]) -> bool:
 
 
 def _endpoints(workload: Workload, running: Sequence[Task], nodes: Mapping[str, Node]) -> tuple[str, ...]:
-    """`address:port` of each running container's host port, and of each port of the routing mesh, on a manager."""
+    """The published ports as `address:port`: those of each running container, and the routing mesh's on a manager."""
     hosts = [f"{address_of(nodes[t.node_id])}:{port}" for t in running if t.node_id in nodes for port, _ in t.ports]
     managers = [address_of(n) for n in nodes.values() if n.role == Role.MANAGER.value]
     mesh = [f"{managers[0]}:{p.published}" for p in workload.spec.ports if p.mode == "ingress" and managers]

@@ -22,7 +22,10 @@ View = TypeVar("View", ChangeView, PlanView, ServicePlanView)
 
 
 class Suspension(NamedTuple):
-    """`state` is paused or stopped, and `why` says so in a sentence. Both are empty if the schedule is in force."""
+    """Why a workload's schedule starts no runs.
+
+    `state` is paused or stopped, and `why` says so in a sentence. Both are empty if the schedule is in force.
+    """
 
     state: str = ""
     why: str = ""
@@ -50,7 +53,7 @@ async def suspension(catalog: SpecCatalog, document: SpecDocument) -> Suspension
 
 @dataclass(frozen=True, slots=True)
 class ScheduleViews:
-    """Calls no engine, and works on followers."""
+    """Builds the views of schedules. It calls no engine, and works on followers."""
 
     catalog: SpecCatalog
     runs: Runs
@@ -59,7 +62,7 @@ class ScheduleViews:
 
     async def list(self) -> list[ScheduleView]:
         """All schedules, sorted by workload."""
-        return [view for one in await self.catalog.list(Kind.WORKLOAD) if (view := await self.of(one))]
+        return [view for document in await self.catalog.list(Kind.WORKLOAD) if (view := await self.of(document))]
 
     async def of(self, document: SpecDocument) -> ScheduleView | None:
         """The workload's schedule, if it has one."""
@@ -96,16 +99,19 @@ async def with_next_runs(view: View, catalog: SpecCatalog, spec: Spec, now_s: fl
 
 async def _planned_runs_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> tuple[float, ...]:
     if isinstance(spec, GroupSpec) and (policy := spec.maintenance):
-        is_paused = (group := await catalog.get(spec.key)) and _by_user(group)
+        group = await catalog.get(spec.key)
+        is_paused = group and _by_user(group)
         return () if is_paused else first_due_times_s(policy.schedule, policy.timezone, now_s)
     if not isinstance(spec, WorkloadSpec) or not spec.schedule:
         return ()
     stored = await catalog.get(spec.key)
-    if stored and not stored.removed and (await suspension(catalog, replace(stored, paused=_by_user(stored)))).state:
-        return ()
+    if stored and not stored.removed:
+        after_apply = replace(stored, paused=_by_user(stored))
+        if (await suspension(catalog, after_apply)).state:
+            return ()
     return first_due_times_s(spec.schedule, spec.timezone, now_s)
 
 
 def _by_user(document: SpecDocument) -> Pause | None:
-    """A new spec ends an automatic pause."""
+    """The object's pause, if a user has set it. A new spec ends an automatic one."""
     return document.paused if is_paused_by_user(document) else None

@@ -36,7 +36,10 @@ class Describer(Protocol):
 
 
 class Status:
-    """Raises NotFoundError for an unknown key. `hidden` replaces sensitive values with hashes, for viewers."""
+    """The read side of the API: one method for each query.
+
+    An unknown key raises NotFoundError. `hidden` replaces sensitive values with hashes, for viewers.
+    """
 
     def __init__(
         self,
@@ -90,6 +93,7 @@ class Status:
         return await self._completed(view, document), at_s
 
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
+        """Add a stack's commit, or a workload's schedule and URL."""
         if self.commit_of and document.key.kind is Kind.STACK:
             view = replace(view, commit=await self.commit_of(document, view))
         schedule = await self._schedules.of(document)
@@ -101,13 +105,18 @@ class Status:
         if not self._observations.is_standing_by:
             return
         await self._clusters.begin(0)
-        versions = {(one.key, one.version) for prefix in ("spec/", "record/") for one in await self._store.list(prefix)}
-        for one in await self._store.list(runs := runs_path("")):
-            versions.add((f"{runs}{Key(Kind.WORKLOAD, one.key.removeprefix(runs))}", one.version))
+        versions: set[tuple[str, int]] = set()
+        for prefix in ("spec/", "record/"):
+            versions.update((stored.key, stored.version) for stored in await self._store.list(prefix))
+        runs = runs_path("")
+        for stored in await self._store.list(runs):
+            versions.add((f"{runs}{Key(Kind.WORKLOAD, stored.key.removeprefix(runs))}", stored.version))
         changed = {Key.parse(path.partition("/")[2]) for path, _ in versions ^ self._known_versions}
-        for document in await self._catalog.list() if changed else ():  # stacks and their workloads show each other
-            if document.key.kind is Kind.STACK or (document.owner and Key(Kind.STACK, document.owner.stack) in changed):
-                changed.add(document.key)
+        if changed:
+            for document in await self._catalog.list():  # stacks and their workloads show each other
+                has_changed_stack = document.owner and Key(Kind.STACK, document.owner.stack) in changed
+                if document.key.kind is Kind.STACK or has_changed_stack:
+                    changed.add(document.key)
         keys = sorted(changed, key=str)
         self.monitor.expect(keys)
         for key in keys:
@@ -158,7 +167,8 @@ class Status:
         record = await self._observations.record(key)
         hide = self._hide(hidden)
         values = self._catalog.hidden_values(key)
-        return await aside([one.spec for one in document.history], lambda: history_view(document, record, hide, values))
+        texts = [revision.spec for revision in document.history]
+        return await aside(texts, lambda: history_view(document, record, hide, values))
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         """The stored spec, as canonical JSON."""

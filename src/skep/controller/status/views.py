@@ -69,10 +69,14 @@ _TURNS = {
     "queued": "waits for the services that depend on it to stop",
     "ending": "waits for the services that it depends on",
 }
+"""What a stack's service waits for, by the phase of its stop."""
 
 
 def _with_stop(view: KeyView, document: SpecDocument, seen: LastReconcile | None) -> KeyView:
-    """A stop or start has no generation, so the observation must show that it has been followed."""
+    """Adjust a workload's view to its stop or start.
+
+    Neither has a generation, so the observation must show that it has been followed.
+    """
     stop = document.stopped
     was_stopped = seen is not None and seen.desired.stopped
     if seen and seen.desired.halted:
@@ -86,12 +90,12 @@ def _with_stop(view: KeyView, document: SpecDocument, seen: LastReconcile | None
     if stop is None or stop.phase == "stopped":
         return view
     turn = Condition(ConditionType.WAITING, True, "NotReady", _TURNS[stop.phase], stop.when_s)
-    others = tuple(one for one in view.conditions if one.type is not turn.type)
+    others = tuple(condition for condition in view.conditions if condition.type is not turn.type)
     return replace(view, converged=False, conditions=(*others, turn), waiting=(turn.message, *view.waiting))
 
 
 def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
-    """A workload is unproven while its Swarm may still count the replicas of a lost machine."""
+    """Keep a workload from counting as stable while its Swarm may still count the replicas of a lost machine."""
     if view.kind != Kind.WORKLOAD.value or not view.converged or not view.current or view.cluster not in losses:
         return view
     return replace(view, unproven_s=max(view.unproven_s, losses[view.cluster]))
@@ -155,10 +159,10 @@ def _counting_containers(view: KeyView, seen: LastReconcile) -> KeyView:
 
 
 def _counting_tasks(view: KeyView, seen: LastReconcile) -> KeyView:
-    """A workload counts containers, not services (semantics.md W53)."""
+    """Count the tasks: a workload counts containers, not services (semantics.md W53)."""
     members = seen.observed.members
     running = sum(m.running for m in members)
-    desired = 0 if view.removed else sum(m.wanted for m in members) or view.desired
+    desired = 0 if view.removed else (sum(m.wanted for m in members) or view.desired)
     completed = sum(m.completed for m in members)
     ready = completed if seen.desired.once else running + completed
     # Old tasks that need no replacement can be recognised only after the Swarm's update has finished.
@@ -202,17 +206,17 @@ async def described(view: KeyView, seen: LastReconcile | None, record: Record, n
 
 def _with_machines(view: KeyView, seen: LastReconcile, record: Record, now: Now) -> KeyView:
     """Add each machine's next step, and a row for each missing machine."""
-    look = outlook_of(seen, record.ledger, now)
+    forecast = outlook_of(seen, record.ledger, now)
     rows = zip(view.members, seen.observed.members, strict=True)
-    there = [_with_outlook(row, member, look, record, now) for row, member in rows]
-    return replace(view, members=(*there, *(_opening_view(view, opening, now) for opening in look.openings)))
+    there = [_with_outlook(row, member, forecast, record, now) for row, member in rows]
+    return replace(view, members=(*there, *(_opening_view(view, opening, now) for opening in forecast.openings)))
 
 
-def _with_outlook(row: MemberView, member: Member, look: Forecast, record: Record, now: Now) -> MemberView:
+def _with_outlook(row: MemberView, member: Member, forecast: Forecast, record: Record, now: Now) -> MemberView:
     failures = [f for f in record.ledger.failures if f.subject == member.id and f.count]
     restarts = sum(f.count for f in failures if f.kind is ActionKind.START)
-    told = replace(row, restarts=restarts, last_error=next((f.message for f in failures if f.message), ""))
-    return with_next(told, look.of(member), now)
+    counted = replace(row, restarts=restarts, last_error=next((f.message for f in failures if f.message), ""))
+    return with_next(counted, forecast.of(member), now)
 
 
 def _opening_view(view: KeyView, opening: MissingMember, now: Now) -> MemberView:
@@ -252,10 +256,12 @@ class Changes:
 
     def add(self, key: Key, *, rechecked: bool = False) -> None:
         if self.delay_s is not None:
-            (self.rechecked if rechecked else self.keys)[key] = None
+            queue = self.rechecked if rechecked else self.keys
+            queue[key] = None
             self.schedule()
 
     def schedule(self) -> None:
+        """Ask for an update of the overview after `delay_s`, unless one is scheduled."""
         if self.delay_s is not None and not self._scheduled:
             self._scheduled = True
             asyncio.get_running_loop().call_later(self.delay_s, self.set_due)
@@ -281,7 +287,7 @@ class ViewCache:
         self._wake = wake
         self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
-        self._by_document: dict[int, _Entry] = {}
+        self._by_document: dict[int, _Entry] = {}  # by `id(document)`: the catalog keeps one object for each version
 
     def changed(self, key: Key) -> None:
         """Invalidate the key's view."""
@@ -331,7 +337,9 @@ class ViewCache:
 
     def _entry(self, document: SpecDocument) -> _Entry:
         self._evict(document.key)
-        entry = self._entries[document.key] = self._by_document[id(document)] = _Entry(document)
+        entry = _Entry(document)
+        self._entries[document.key] = entry
+        self._by_document[id(document)] = entry
         return entry
 
     async def _fill(self, entry: _Entry) -> None:
@@ -353,10 +361,10 @@ ANSWER_S = 3.0
 """Timeout for each manager when listing clusters."""
 
 
-def static_view(sight: ClusterSnapshot) -> ClusterView:
+def static_view(snapshot: ClusterSnapshot) -> ClusterView:
     """Build the view of a cluster defined in the settings."""
-    engines = tuple(_engine_view(e) for e in sight.engines)
-    return ClusterView(sight.name, sight.kind.value, SETTINGS, engines, sight.partitioned)
+    engines = tuple(_engine_view(e) for e in snapshot.engines)
+    return ClusterView(snapshot.name, snapshot.kind.value, SETTINGS, engines, snapshot.partitioned)
 
 
 def _engine_view(engine: EngineState) -> EngineView:

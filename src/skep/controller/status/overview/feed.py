@@ -12,6 +12,7 @@ from skep.model.overview import Overview, OverviewChange, RemovedItems
 from skep.planner.explain.problems import by_urgency
 
 LISTS = tuple(field.name for field in fields(RemovedItems))
+"""The names of the overview's lists, such as "nodes"."""
 
 CHANGES_KEPT = 10_000
 """Changed items to remember, besides the newest version. A watcher that is further behind gets a snapshot."""
@@ -25,16 +26,19 @@ class Item(Protocol):
 
 
 class Feed:
-    """Changes are staged, and become visible together. `epoch` tells this server's versions from earlier ones."""
+    """The overview's lists, and a log of their recent changes.
+
+    Changes are staged, and become visible together. `epoch` tells this server's versions from earlier ones.
+    """
 
     def __init__(self, epoch: str) -> None:
         self._epoch = epoch
         self._number = 0
         self._lists: dict[str, dict[str, Any]] = {name: {} for name in LISTS}
         self._staged: dict[tuple[str, str], Item | None] = {}
-        self._log: deque[tuple[tuple[str, str], ...]] = deque()
+        self._log: deque[tuple[tuple[str, str], ...]] = deque()  # the changed items of each version, by list and ID
         self._logged = 0
-        self._messages: dict[int | None, Overview] = {}
+        self._messages: dict[int | None, Overview] = {}  # cached answers, by how many versions a watcher is behind
         self._published = asyncio.Event()
 
     @property
@@ -88,6 +92,7 @@ class Feed:
         return Overview(self.version, 0.0, **lists | {"problems": by_urgency(lists["problems"])})
 
     def _change(self, behind: int) -> OverviewChange:
+        """Merge the changes of the last `behind` versions."""
         ids: dict[str, dict[str, None]] = {name: {} for name in LISTS}
         for changes in islice(reversed(self._log), behind):
             for name, id in changes:

@@ -45,14 +45,14 @@ from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
 
 OVERVIEW = "the overview"
-"""The name of this work."""
+"""The name of this work in the supervisor's problems."""
 
 WATCHED_DELAY_S = 0.05
 """How long changes are collected before an update for watchers."""
 
 REST_FACTOR = 20
-REST_MAX_S = 10.0
 """Without watchers, the pause after an update is this many times its length, so that reconciles keep their speed."""
+REST_MAX_S = 10.0
 
 TICK_S = 1.0
 """Interval of updates while time alone can change a problem or end a watch."""
@@ -70,7 +70,11 @@ T = TypeVar("T")
 
 
 class Monitor:
-    """`state_of` returns None for an object that is gone. `wake` schedules a reconcile."""
+    """Summarises the changed objects and the clusters' nodes, derives the problems, and publishes both.
+
+    The leader's monitor updates in the background (`run`). A follower's is passive, and updates at each request.
+    `state_of` returns None for an object that is gone. `wake` schedules a reconcile.
+    """
 
     def __init__(
         self,
@@ -99,7 +103,7 @@ class Monitor:
         self._readers: dict[str, ClusterReader] = {}
         self._initial: Iterable[Key] = ()
         self._is_passive = False
-        self._readings: object = None
+        self._readings: object = None  # the inputs of the last update of the nodes; None forces the next
         self._measurements: dict[str, Measurements] = {}
         self._disks: dict[str, Mapping[str, DiskSummary]] = {}
         self._groups: dict[Key, ObjectState] = {}
@@ -115,8 +119,8 @@ class Monitor:
         supervisor = sources.supervisor
         self._supervisor = supervisor
         supervisor.listeners.append(lambda: self.set_problems("supervisor", [*supervisor.problems.values()]))
-        self._unseen: set[Key] = set()
-        self._has_looked = False
+        self._unseen: set[Key] = set()  # the objects that have had no summary since the start of the term
+        self._has_updated = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
         self._down: dict[str, tuple[str, ...]] = {}
         """The pinned volumes of each node that is down, by the ID of its problem."""
@@ -154,7 +158,10 @@ class Monitor:
         self._changes.keys.update(dict.fromkeys(keys))
 
     async def _update_all(self) -> None:
-        """Include the objects that were not reconciled since the start. Background updates wait for that."""
+        """Update, and include the objects that were not reconciled since the start.
+
+        Background updates wait for their first reconcile instead.
+        """
         self._changes.keys.update({key: None for key in self._initial if key not in self._objects})
         self._initial = ()
         await self._update()
@@ -163,6 +170,7 @@ class Monitor:
         return self._clock.monotonic_s() < self._watched_until_s
 
     def _apply_watch(self) -> None:
+        """Set the pace of updates and readings by whether anybody watches."""
         self._changes.delay_s = WATCHED_DELAY_S if self._is_watched() else self._rest_s
         for reader in self._readers.values():
             reader.set_watched(self._is_watched())
@@ -196,15 +204,15 @@ class Monitor:
 
     def rules_out(self, id: str, kind: str, name: str, cluster: str) -> bool:
         """Whether a problem is known to be over: it is absent, although its subject and its cluster can be seen."""
-        if not self._has_looked or id in self.known_problems:
+        if not self._has_updated or id in self.known_problems:
             return False
         if any(problem.id == id for _, problem in self._events.reported().problems):
             return False  # a wider problem covers it, or it may be found again
-        if any(one.id == cluster and (one.stale or not one.observed_at_s) for one in self._clusters):
+        if any(known.id == cluster and (known.stale or not known.observed_at_s) for known in self._clusters):
             return False
         if kind in ("node", "cluster"):
-            groups = (one for one in self._groups.values() if one.view.cluster == cluster)
-            return all(one.seen for one in groups) and all(key.kind is not Kind.GROUP for key in self._unseen)
+            groups = (known for known in self._groups.values() if known.view.cluster == cluster)
+            return all(known.seen for known in groups) and all(key.kind is not Kind.GROUP for key in self._unseen)
         if f"{id}/Halted" in self._problems:
             return False  # a stop for a backup mends nothing
         main = self._problems.get(f"{kind}/{name}")
@@ -215,7 +223,8 @@ class Monitor:
 
     def begin(self, keys: Sequence[Key]) -> None:
         """Note the objects that exist at the start of the term."""
-        self._initial, self._unseen = keys, set(keys)
+        self._initial = keys
+        self._unseen = set(keys)
 
     async def run(self) -> None:
         """Update after each change."""
@@ -232,11 +241,12 @@ class Monitor:
                     await self._follow_clusters(group, tasks)
                     await self._check_unchanged()
                     await self._update()
-                    self._has_looked = True
+                    self._has_updated = True
                     await self._record_events()
                 await self._rest(self._clock.monotonic_s() - began_s)
 
     def _isolated(self, part: Key | str) -> Attempt:
+        """Catch the error of one part of an update, so that the other parts still run."""
         return self._supervisor.guard(OVERVIEW, str(part))
 
     async def _rest(self, took_s: float) -> None:
@@ -289,7 +299,9 @@ class Monitor:
                     self._wake(key)
 
     async def _check_unchanged(self) -> None:
-        """A reconcile that found the same counts may have found other tasks."""
+        """Queue the objects whose reconcile found nothing new, but which have other tasks, a symptom or a failed
+        update.
+        """
         keys = self._changes.rechecked
         self._changes.rechecked = {}
         async for key in self._paced(keys):
@@ -304,7 +316,7 @@ class Monitor:
     async def _record_events(self) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
         self._events.end_holds(
-            key.name for key, one in self._groups.items() if one.seen and not one.seen.observed.elsewhere
+            key.name for key, state in self._groups.items() if state.seen and not state.seen.observed.elsewhere
         )
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
             for event in events:
@@ -345,7 +357,7 @@ class Monitor:
         return Now(self._clock.monotonic_s(), self._clock.wall_s())
 
     async def _update_objects(self, kind: Kind) -> None:
-        """An object whose update fails keeps its summary until its next reconcile."""
+        """Summarise the queued objects of a kind. One whose update fails keeps its summary until its next reconcile."""
         keys = [key for key in self._changes.keys if key.kind is kind]
         clusters = await self._sources.clusters.names() if keys else ()
         async for key in self._paced(keys):
@@ -356,7 +368,8 @@ class Monitor:
         del self._changes.keys[key]
         try:
             state = await self._state_of(key)
-            replicas = [one async for one in self._paced(replicas_of(state, self._nodes, self._now()) if state else ())]
+            found = replicas_of(state, self._nodes, self._now()) if state else ()
+            replicas = [replica async for replica in self._paced(found)]
         except asyncio.CancelledError:
             self._changes.keys[key] = None
             raise
@@ -393,16 +406,16 @@ class Monitor:
 
     async def _update_nodes(self) -> None:
         readers = list(self._readers.values())
-        readings = [(r.name, r.kind, r.sight, r.nodes, r.reserved, r.used, self._disks.get(r.name)) for r in readers]
+        readings = [(r.name, r.kind, r.snapshot, r.nodes, r.reserved, r.used, self._disks.get(r.name)) for r in readers]
         if readings != self._readings:
             facts = await self._node_facts(readers)
-            nodes = {id: with_disk(one.node, self._disks) for id, one in facts.items()}
+            nodes = {id: with_disk(fact.node, self._disks) for id, fact in facts.items()}
             await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
             self._feed.stage("nodes", self._nodes.values(), nodes.values())
             self._node_problems = [
                 Incident(f.node, problem, f.is_maintained) for f in facts.values() if (problem := node_problem(f))
             ]
-            self._down = {f"node/{id}": one.volumes for id, one in facts.items() if one.node.state in DOWN}
+            self._down = {f"node/{id}": fact.volumes for id, fact in facts.items() if fact.node.state in DOWN}
             self._nodes = nodes
             self._readings = readings
         clusters = [cluster_summary(reader, self._nodes) for reader in readers]
@@ -415,11 +428,11 @@ class Monitor:
         for node in self._nodes.values():
             before.setdefault(node.group, []).append(node)
         for reader in readers:
-            async for one in self._paced(cluster_nodes(reader, self._sources.static, self._now())):
-                facts[one.node.id] = one
+            async for fact in self._paced(cluster_nodes(reader, self._sources.static, self._now())):
+                facts[fact.node.id] = fact
         for key, group in self._groups.items():
-            async for one in self._paced(group_nodes(group, facts, before.get(key.name, ()), self._now())):
-                facts[one.node.id] = one
+            async for fact in self._paced(group_nodes(group, facts, before.get(key.name, ()), self._now())):
+                facts[fact.node.id] = fact
         return facts
 
     async def _queue_services_on(self, nodes: set[str]) -> None:
@@ -428,14 +441,16 @@ class Monitor:
                 self._changes.keys[key] = None
 
     async def _update_problems(self) -> None:
+        """Trace the symptoms of objects to failed clusters and nodes, and stage the resulting problems."""
         wall_s = self._clock.wall_s()
         deleted = {g.view.cluster for g in self._groups.values() if g.view.removed and g.view.role == Role.MANAGER}
         outages = [cluster for cluster in self._clusters if cluster.stale and cluster.id not in deleted]
-        earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
+        earlier = [incident for incident in self._incidents if incident.node.cluster in ("", *self._readers)]
         causes = Causes(outages, self._node_problems, earlier, wall_s, self._sources.clusters.outages)
         others = [problem for problems in self._other_problems.values() for problem in problems]
         found = [*others]
-        async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):
+        groups_first = sorted(self._troubled.values(), key=lambda summary: not summary.groups)
+        async for summary in self._paced(groups_first):
             found += summary.side_problems
             if summary.symptom:
                 causes.add(summary.symptom)
@@ -448,13 +463,17 @@ class Monitor:
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
         problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
-        self._problems, self._incidents = problems, causes.incidents()
+        incidents = causes.incidents()
+        self._problems = problems
+        self._incidents = incidents
 
     def _with_backups(self, problem: ProblemView, wall_s: float) -> ProblemView:
         """Name the backups of the volumes that are out of reach. A plain Engine has those that it has backed up."""
         if problem.id in self._down:
             good = self.last_backups(problem.cluster)
-            saved = (name for name, one in good.items() if node_id(problem.cluster, one.source_id) == problem.subject)
+            saved = (
+                name for name, backup in good.items() if node_id(problem.cluster, backup.source_id) == problem.subject
+            )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
             volumes = tuple(saved) if is_engine else self._down[problem.id]
         elif problem.reason == "WaitingForVolume" and (seen := self._observations.seen(Key.parse(problem.id))):

@@ -29,7 +29,10 @@ _REPLACEMENT = AutomaticStep("skep creates a new machine")
 
 
 def cluster_summary(reader: ClusterReader, nodes: Mapping[str, NodeSummary]) -> ClusterSummary:
-    """A manager whose machine is down counts as unreachable, even before Raft has noticed."""
+    """Summarise a cluster and its quorum.
+
+    A manager whose machine is down counts as unreachable, even before Raft has noticed.
+    """
     members = [node for node in reader.nodes if node.reachability]
     known = (nodes.get(node_id(reader.name, node.id)) for node in members if node.reachability == "reachable")
     reachable = sum(node is None or node.state not in DOWN for node in known)
@@ -51,9 +54,9 @@ def cluster_summary(reader: ClusterReader, nodes: Mapping[str, NodeSummary]) -> 
 
 def cluster_nodes(reader: ClusterReader, static: StaticClusters, now: Now) -> Iterable[NodeFacts]:
     """Return the nodes or engines of a cluster, without their machines."""
-    if reader.kind is ClusterKind.SWARM or reader.sight is None:
+    if reader.kind is ClusterKind.SWARM or reader.snapshot is None:
         return (_swarm_node(reader, node) for node in reader.nodes)
-    return _engines(reader, reader.sight, static, now)
+    return _engines(reader, reader.snapshot, static, now)
 
 
 def _node(reader: ClusterReader, id: str, name: str, state: NodeState, capacity: Compute) -> NodeSummary:
@@ -92,11 +95,11 @@ def _swarm_node(reader: ClusterReader, node: Node) -> NodeFacts:
     return NodeFacts(summary, error=node.message, drain=drain_of(node), volumes=volumes_on(node))
 
 
-def _engines(reader: ClusterReader, sight: ClusterSnapshot, static: StaticClusters, now: Now) -> Iterator[NodeFacts]:
-    names = names_of(sight)
-    silences = static.silences(sight.name)
-    losses = static.losses(sight.name)
-    for engine in sight.engines:
+def _engines(reader: ClusterReader, snapshot: ClusterSnapshot, static: StaticClusters, now: Now) -> Iterator[NodeFacts]:
+    names = names_of(snapshot)
+    silences = static.silences(snapshot.name)
+    losses = static.losses(snapshot.name)
+    for engine in snapshot.engines:
         source = engine.source
         if engine.kind is ClusterKind.CLASSIC:
             for name, is_up in engine.nodes:
@@ -190,7 +193,7 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
     then = NO_STEP
     life = Life.STOPPED if entry and entry.kind is ActionKind.START else member.life
     unknown_s = RETRYING_S if desired.hosts else UNKNOWN_S
-    patience_s = {NodeState.JOINING: desired.limits.startup_s / 2, NodeState.UNKNOWN: unknown_s}
+    overdue_after_s = {NodeState.JOINING: desired.limits.startup_s / 2, NodeState.UNKNOWN: unknown_s}
     if entry is not None and entry.kind in REMOVALS:
         staying = sum(m.life not in (Life.GONE, Life.DEAD) and m is not member for m in forecast.observed.members)
         step = step if step.text else AutomaticStep("skep removes it")
@@ -210,7 +213,7 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
         since_s=wall_time_s(forecast.look_s - member.sick_s, now),
         step=step,
         then=then,
-        overdue=member.sick_s >= patience_s.get(facts.node.state, math.inf),
+        overdue=member.sick_s >= overdue_after_s.get(facts.node.state, math.inf),
         is_host=desired.hosts,
     )
 
@@ -227,5 +230,6 @@ def _vanished(facts: NodeFacts, old: NodeSummary, group: ObjectState) -> NodeFac
     state = NodeState.LOST if is_lost else NodeState.LEAVING
     node = replace(facts.node, group=old.group, machine=old.machine, state=state, cpus_used=None, memory_used=None)
     removal = AutomaticStep("the Swarm reports the node as down, and moves its replicas")
-    step, then = (_REPLACEMENT, removal) if group.view.ready < group.view.desired else (removal, NO_STEP)
-    return NodeFacts(node, Life.GONE, step=step, then=then)
+    if group.view.ready < group.view.desired:
+        return NodeFacts(node, Life.GONE, step=_REPLACEMENT, then=removal)
+    return NodeFacts(node, Life.GONE, step=removal, then=NO_STEP)

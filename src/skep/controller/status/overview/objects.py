@@ -39,6 +39,9 @@ class ObjectSummary:
     """An object's share of the overview.
 
     machines: the ID of each machine, and whether it is healthy.
+    places: where its containers are measured.
+    symptom: its main problem and missing members, which a failed node or cluster may explain.
+    side_problems: its other problems.
     tasks: those from which the replicas were derived.
     """
 
@@ -87,9 +90,8 @@ def summarise(
         summary.services = (replace(service, desired=desired, ready=known.ready),)
         summary.replicas = before.replicas
     elif isinstance(spec, WorkloadSpec):
-        replicas = replicas + unplaced(
-            view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
-        )
+        unplaced_state = ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
+        replicas = replicas + unplaced(view, spec, replicas, unplaced_state)
         summary.replicas = tuple(replica.summary for replica in replicas)
         summary.places = tuple(places_of(view.cluster, replicas))
         summary.services = (_service(state, spec, summary.replicas),)
@@ -138,12 +140,14 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
     seen = state.seen
     retries = [failure.retry_s for failure in record.ledger.failures if failure.retry_s > now.monotonic_s]
     unchanged_s = seen.rested_s + now.monotonic_s - seen.at_s if seen else 0.0
-    is_homeless = document.key.kind is not Kind.GROUP and not has_cluster
+    lacks_cluster = document.key.kind is not Kind.GROUP and not has_cluster
+    is_blocked_by_cluster = lacks_cluster and (seen is not None or document.key.kind is Kind.STACK)
     is_crashing = any(condition.type is ConditionType.CRASH_LOOPING for condition in state.view.conditions)
     return ObjectFacts(
         view=state.view,
         notes=seen.plan.notes if seen else (),
-        has_sick_holder=seen is not None and any(one.volumes and not one.healthy for one in seen.observed.members),
+        has_sick_holder=seen is not None
+        and any(member.volumes and not member.healthy for member in seen.observed.members),
         shortfalls=shortfalls,
         changed_s=document.history[0].when_s if document.history else 0.0,
         paused_s=document.paused.when_s if document.paused else 0.0,
@@ -151,8 +155,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         is_stack_stopped=state.stack is not None and state.stack.stopped is not None,
         retry_s=wall_time_s(min(retries, default=0.0), now),
         deadline=_deadline(state, now),
-        blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
-        or bool(seen and _awaits_user(seen)),
+        blocked=is_blocked_by_cluster or bool(seen and _awaits_user(seen)),
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
         vanished=record.vanished == document.generation,
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
@@ -207,7 +210,8 @@ def _shortfalls(replicas: Sequence[ReplicaFacts], before: ObjectSummary) -> tupl
     if not short:
         return ()
     origins = {replica.id: replica.node for replica in before.replicas if replica.state in UP}
-    origins |= {one.name: one.origin for one in before.symptom.shortfalls} if before.symptom else {}
+    if before.symptom:
+        origins |= {shortfall.name: shortfall.origin for shortfall in before.symptom.shortfalls}
     return tuple(
         Shortfall(
             r.summary.id, r.summary.node, origins.get(r.summary.id) or r.origin, r.step, r.summary.error, r.outdated

@@ -16,9 +16,9 @@ SETTLE_S = 5.0
 REDISCOVERY_S = 60.0
 """After a restart, the server has this long to find a reported problem again before it counts as changed."""
 
+# At most BURST changes in a window get their own events. The others wait, or are summarised if they are many.
 BURST = 20
 WINDOW_S = 60.0
-"""At most BURST changes in a window get their own events. The others wait, or are summarised if they are many."""
 
 ROUTINE = frozenset(
     {
@@ -46,7 +46,10 @@ ROUTINE = frozenset(
         "WaitingForMaintenance",
     }
 )
-"""Ordinary work and users' own commands have other events. They are reported only if they come to need a user."""
+"""The reasons of ordinary work and of users' own commands.
+
+These have other events, so they are reported only if they come to need a user.
+"""
 
 _REASONS = {
     Attention.NEEDS_YOU: "NeedsYou",
@@ -66,14 +69,14 @@ class ProblemEvent:
 
 
 class ProblemEvents:
-    """Remembers the problems that were reported."""
+    """Remembers the problems that were reported, and turns lasting changes into events."""
 
     def __init__(self) -> None:
-        self._reported: dict[str, tuple[str, ProblemView]] = {}
-        self._pending: dict[str, float] = {}
+        self._reported: dict[str, tuple[str, ProblemView]] = {}  # by ID, each with the key of its event
+        self._pending: dict[str, float] = {}  # the unreported changes, each with the time when it was first seen
         self._window_s = -math.inf
         self._left = BURST
-        self._restored: dict[str, ProblemView] = {}
+        self._restored: dict[str, ProblemView] = {}  # the previous server's reports, until they are found again
         self._restored_s = 0.0
 
     def reported(self) -> ReportedProblems:
@@ -94,7 +97,9 @@ class ProblemEvents:
         """Stop looking for the reported holds of `groups`. This server manages them, so it cannot find those again."""
         here = set(groups) if self._restored else ()
         self._restored = {
-            id: one for id, one in self._restored.items() if LIVES_ELSEWHERE.find(one.error).get("group") not in here
+            id: problem
+            for id, problem in self._restored.items()
+            if LIVES_ELSEWHERE.find(problem.error).get("group") not in here
         }
 
     @property
@@ -194,6 +199,6 @@ def _summaries(events: list[ProblemEvent]) -> list[ProblemEvent]:
     summaries = []
     for reason in _REASONS.values():
         if alike := [event for event in events if event.reason == reason]:
-            more = f"this and {len(alike) - 1} more problems (see `skep status`): " if alike[1:] else ""
+            more = f"this and {len(alike) - 1} more problems (see `skep status`): " if len(alike) > 1 else ""
             summaries.append(ProblemEvent(alike[0].key, reason, more + alike[0].message))
     return summaries

@@ -36,12 +36,12 @@ ANSWER_S = 3.0
 NODES_PER_LISTING = 20
 """Tasks are listed for this many nodes at a time. Decoding 30,000 at once would block the event loop."""
 
+# The most nodes and containers of a cluster that are measured at once.
 NODES_MEASURED = 8
 CONTAINERS_MEASURED = 24
-"""Concurrent measurements in a cluster."""
 
 READINGS = "the reading of clusters"
-"""The name of this work."""
+"""The name of this work in the supervisor's problems."""
 
 
 def node_id(cluster: str, name: str) -> str:
@@ -51,7 +51,7 @@ def node_id(cluster: str, name: str) -> str:
 
 def total(amounts: Collection[Compute]) -> Compute:
     """The sum, without an object for each step."""
-    return Compute(sum(one.nano_cpus for one in amounts), sum(one.memory_bytes for one in amounts))
+    return Compute(sum(amount.nano_cpus for amount in amounts), sum(amount.memory_bytes for amount in amounts))
 
 
 def cores(nano_cpus: int) -> float:
@@ -79,7 +79,10 @@ Measurements = Mapping[str, Mapping[str, Compute]]
 
 
 class ClusterReader:
-    """The last reading of one cluster. `changed` is called after each reading, and `listed` with a Swarm's tasks."""
+    """Reads one cluster in the background, and keeps the last reading.
+
+    `changed` is called after each reading, and `listed` with a Swarm's running tasks.
+    """
 
     def __init__(
         self,
@@ -96,7 +99,7 @@ class ClusterReader:
         self._clock = sources.clock
         self._unmanaged = unmanaged
         self.kind = ClusterKind.UNKNOWN
-        self.sight: ClusterSnapshot | None = None
+        self.snapshot: ClusterSnapshot | None = None
         self.nodes: Sequence[Node] = ()
         self.reserved: dict[str, Compute] = {}
         self.used: Measurements = {}
@@ -136,9 +139,9 @@ class ClusterReader:
         self._sources.supervisor.forget(READINGS, f"{reading} of {self.name}")
 
     async def _await_watcher(self, reading: str) -> bool:
-        """Without a watcher, no success would end the reading's failure."""
+        """Wait until somebody watches and the nodes have been read. Always returns True."""
         if not self._watched.is_set():
-            self._forget_failure(reading)
+            self._forget_failure(reading)  # without a watcher, no success would end it
         return await self._watched.wait() and await self._nodes_read.wait()
 
     async def _timed(self, reading: str, read: Callable[[], Awaitable[None]]) -> float:
@@ -158,8 +161,13 @@ class ClusterReader:
         while True:
             self._due.clear()
             await self._clock.sleep(min(POLL_S, await self._timed("nodes", self._read_nodes)))
-            is_failing = self.error or (self.sight and not all(engine.answers for engine in self.sight.engines))
-            pause_s = POLL_S if self._watched.is_set() else SLOW_POLL_S if is_failing else self._sources.resync_s
+            is_failing = self.error or (self.snapshot and not all(engine.answers for engine in self.snapshot.engines))
+            if self._watched.is_set():
+                pause_s = POLL_S
+            elif is_failing:
+                pause_s = SLOW_POLL_S
+            else:
+                pause_s = self._sources.resync_s
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._due.wait()
@@ -170,8 +178,8 @@ class ClusterReader:
             self.kind = await self._kind()
             if self.kind is ClusterKind.SWARM:
                 self.nodes = await self._list_nodes()
-            elif self.sight is not None:
-                _require_most_engines(self.sight)
+            elif self.snapshot is not None:
+                _require_most_engines(self.snapshot)
             self.observed_s = self._clock.wall_s()
             self.error = ""
         except SkepError as error:
@@ -185,18 +193,18 @@ class ClusterReader:
         self._changed()
 
     async def _kind(self) -> ClusterKind:
-        """A Swarm that is still being formed is of unknown kind."""
+        """Return the cluster's kind, and renew a static one's snapshot. A Swarm in formation is of unknown kind."""
         if self._sources.static.has(self.name):
-            self.sight = await self._sources.static.snapshot(self.name)
-            return self.sight.kind
-        self.sight = None
+            self.snapshot = await self._sources.static.snapshot(self.name)
+            return self.snapshot.kind
+        self.snapshot = None
         try:
             return ClusterKind.SWARM if (await self._sources.clusters.state(self.name)).id else ClusterKind.UNKNOWN
         except NotReadyError:
             return ClusterKind.UNKNOWN
 
     async def _list_nodes(self) -> Sequence[Node]:
-        """If the usual manager fails, ask another one."""
+        """List the Swarm's nodes. If the usual manager fails, ask another one."""
         clusters = self._sources.clusters
         try:
             return await (await clusters.manager(self.name)).nodes()
@@ -219,7 +227,9 @@ class ClusterReader:
         await asyncio.gather(*map(self._read_containers, self._engine_sources()))
 
     def _engine_sources(self) -> list[str]:
-        return [e.source for e in self.sight.engines if e.answers] if self.sight and self.kind in CONTAINERS else []
+        return (
+            [e.source for e in self.snapshot.engines if e.answers] if self.snapshot and self.kind in CONTAINERS else []
+        )
 
     async def _read_tasks(self) -> None:
         manager = await self._sources.clusters.manager(self.name)
@@ -251,8 +261,8 @@ class ClusterReader:
             self.reserved = self.reserved | {node: total(amounts.values()) for node, amounts in found.items()}
 
     def _by_node(self, name: str, containers: Sequence[Container], amounts: Sequence[Compute]) -> Measurements:
-        """The manager of a classic Swarm reports the containers of all its nodes."""
-        behind = [node for e in self.sight.engines for node, is_up in e.nodes if is_up] if self.sight else []
+        """Group the containers' amounts by node. The manager of a classic Swarm reports those of all its nodes."""
+        behind = [node for e in self.snapshot.engines for node, is_up in e.nodes if is_up] if self.snapshot else []
         found: dict[str, dict[str, Compute]] = {node: {} for node in behind or [name]}
         for container, amount in zip(containers, amounts, strict=True):
             found.setdefault(container.node or name, {})[container.id] = amount
@@ -270,7 +280,7 @@ class ClusterReader:
         limit = asyncio.Semaphore(CONTAINERS_MEASURED)
 
         async def measure_nodes() -> None:
-            for name in names:
+            for name in names:  # all workers draw from this one iterator
                 if self._watched.is_set():
                     await self._measure(name, nodes.get(name), limit)
                     await asyncio.sleep(0)
@@ -297,10 +307,10 @@ class ClusterReader:
                 return NO_COMPUTE
 
 
-def _require_most_engines(sight: ClusterSnapshot) -> None:
+def _require_most_engines(snapshot: ClusterSnapshot) -> None:
     """Raise UnavailableError if so many engines are unreachable that skep declares none of them lost (W36)."""
-    errors = [engine.error for engine in sight.engines if engine.error and not engine.answers]
-    if len(errors) * 100 > len(sight.engines) * SILENT_MAX_PERCENT:
+    errors = [engine.error for engine in snapshot.engines if engine.error and not engine.answers]
+    if len(errors) * 100 > len(snapshot.engines) * SILENT_MAX_PERCENT:
         raise UnavailableError(errors[0])
 
 
@@ -311,5 +321,11 @@ async def _running(engine: Engine) -> list[Container]:
 async def _reservation(engine: Engine, container: str) -> Compute:
     origin = await engine.container_origin(container) if can(engine, InspectsContainers) else None
     config = object_at(origin.container, "HostConfig") if origin else {}
-    shares, memory = (n if isinstance(n := config.get(name), int) else 0 for name in ("CpuShares", "MemoryReservation"))
+
+    def number(name: str) -> int:
+        value = config.get(name)
+        return value if isinstance(value, int) else 0
+
+    shares = number("CpuShares")
+    memory = number("MemoryReservation")
     return Compute(shares * 10**9 // SHARES_OF_A_CORE, memory)

@@ -22,7 +22,10 @@ def is_scaling(state: ObjectState) -> bool:
         return False
     settled = revision_at(document.history, record.settled)
     alike = _newest_alike(document)
-    return settled in alike and len({_count(one) for one in alike[: alike.index(settled) + 1]}) > 1
+    if settled is None or settled not in alike:
+        return False
+    since_settled = alike[: alike.index(settled) + 1]
+    return len({_count(revision) for revision in since_settled}) > 1
 
 
 def _count(revision: Revision) -> int:
@@ -66,8 +69,8 @@ def undoable_release(state: ObjectState) -> Release | None:
         return None
     is_new_image = state.stack is not None and has_tag_moved(record)
     release = alike[0] if is_new_image else alike[-1]
-    earlier = [revision_at(document.history, one) for one in record.complete if one < release.generation]
-    is_known = not is_new_image and any(one and _has_template(one, document) for one in earlier)
+    earlier = [revision_at(document.history, number) for number in record.complete if number < release.generation]
+    is_known = not is_new_image and any(revision and _has_template(revision, document) for revision in earlier)
     is_kept = state.stack is not None and not _precedes(target, release, state.stack)
     if not earlier or is_known or is_kept or record.begun < release.generation:
         return None
@@ -76,4 +79,4 @@ def undoable_release(state: ObjectState) -> Release | None:
 
 def _precedes(target: Revision, release: Revision, stack: SpecDocument) -> bool:
     """Whether the stack's revision `target` was already replaced when a service's `release` was deployed."""
-    return any(one.generation > target.generation and one.when_s <= release.when_s for one in stack.history)
+    return any(later.generation > target.generation and later.when_s <= release.when_s for later in stack.history)

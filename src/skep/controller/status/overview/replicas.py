@@ -111,7 +111,10 @@ class _SwarmReplicas:
     is_newest: bool
 
     def of(self, tasks: Sequence[Task]) -> Iterator[ReplicaFacts]:
-        """A replica without a live task is included only while the count is short. Others were scaled down."""
+        """Yield a replica for each slot, or for each node of a global service.
+
+        A replica without a live task is included only while the count is short. Others were scaled down.
+        """
         live = 0
         ended = []
         for _, history in sorted(tasks_by_replica(tasks).items()):
@@ -146,7 +149,7 @@ class _SwarmReplicas:
         )
 
     def _state(self, task: Task, failed: Task | None) -> ReplicaState:
-        """During the restart delay, a replica has the state of the task that `failed` just before."""
+        """The state of a task's replica. During the restart delay, it is that of the task that `failed` just before."""
         if task.runs:
             is_old = self.view.outdated and task.template != self.template
             return ReplicaState.OLD if is_old else ReplicaState.RUNNING
@@ -162,7 +165,7 @@ class _SwarmReplicas:
 
 
 def _with_unique_names(replicas: Iterable[ReplicaFacts]) -> Iterator[ReplicaFacts]:
-    """Two nodes may have the same host name. The second replica is then named by its node's ID."""
+    """Name a replica by its node's ID if its name is taken. Two nodes may have the same host name."""
     taken: set[str] = set()
     for replica in replicas:
         summary = replica.summary
@@ -192,6 +195,7 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     """Yield one replica for each number that is in use or missing, represented by its best container."""
     places = {found.container.id: found.container.node or found.source for found in actuator.found}
     states = [(member, _container_state(member, forecast)) for member in forecast.observed.members]
+    # The last container of a slot wins: the one of the highest rank, and among those the newest.
     best = {m.slot or "": (m, state) for m, state in sorted(states, key=lambda s: (_RANK[s[1]], s[0].created_s))}
 
     def replica(slot: str, place: str, state: ReplicaState, since_s: float, coming: Next, id: str = "") -> ReplicaFacts:
@@ -212,7 +216,9 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     yield from (
         replica(slot, "", ReplicaState.COMPLETED, 0.0, Next()) for slot in sorted(forecast.desired.done - shown)
     )
-    for opening in () if view.converged else forecast.openings:
+    if view.converged:
+        return
+    for opening in forecast.openings:
         if opening.entry:
             place = opening.entry.source
             state = ReplicaState.MISSING if opening.next.error else ReplicaState.STARTING

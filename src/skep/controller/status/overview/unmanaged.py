@@ -25,15 +25,21 @@ FRESH_S = 1.0
 
 @dataclass(slots=True)
 class _Listing:
-    """`services` counts the services of each unmanaged stack. `at_s` is the monotonic time of the last attempt."""
+    """The last listing of one Swarm.
+
+    `services` counts the services of each unmanaged stack. `at_s` is the monotonic time of the last attempt.
+    """
 
     services: dict[str, int] = field(default_factory=dict)
     at_s: float = -math.inf
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class UnmanagedStacks:
-    """Calls a Swarm only in `refresh` and `current`. An unreachable Swarm has no stacks here."""
+    """The cached listings of unmanaged stacks.
+
+    Only `refresh` and `current` call a Swarm. An unreachable Swarm has no stacks here.
+    """
 
     def __init__(
         self, catalog: SpecCatalog, observations: Observations, clusters: ClusterRegistry, clock: Clock
@@ -52,7 +58,7 @@ class UnmanagedStacks:
     async def known(self) -> tuple[UnmanagedStackView, ...]:
         """The stacks of the last listings, without those that were adopted since."""
         clusters = await self._clusters.names()
-        found = [(cluster, *one) for cluster in clusters for one in self._listings[cluster].services.items()]
+        found = [(cluster, *stack) for cluster in clusters for stack in self._listings[cluster].services.items()]
         return tuple(
             [
                 UnmanagedStackView(name, cluster, count, f"{cluster}/{name}", adopt_command(name, cluster, clusters))
@@ -64,7 +70,7 @@ class UnmanagedStacks:
     async def refresh(self, cluster: str, age_max_s: float) -> None:
         """List a cluster's stacks, unless that was tried within `age_max_s`."""
         listing = self._listings[cluster]
-        async with listing.turn:
+        async with listing.lock:
             if self._clock.monotonic_s() - listing.at_s >= age_max_s:
                 try:
                     listing.services = await self._list(cluster)
@@ -80,7 +86,10 @@ class UnmanagedStacks:
             self._listings[cluster].services = {}
 
     async def _list(self, cluster: str) -> dict[str, int]:
-        """Managed stacks are left out at once, or a deleted one would pass for unmanaged until the next listing."""
+        """Count the services of each unmanaged stack.
+
+        Managed stacks are left out at once, or a deleted one would pass for unmanaged until the next listing.
+        """
         try:
             services = await (await self._clusters.manager(cluster)).services({"label": [NAMESPACE_LABEL]})
         except NotReadyError:
@@ -98,6 +107,8 @@ class UnmanagedStacks:
 
 def adopt_command(stack: str, cluster: str, clusters: tuple[str, ...]) -> str:
     """The shell command that adopts a stack. Its name is a label, which can hold any text."""
-    options = ["--adopt", *(["--cluster", cluster] if len(clusters) > 1 else [])]
+    options = ["--adopt"]
+    if len(clusters) > 1:
+        options += ["--cluster", cluster]
     words = [*options, "--", stack] if stack.startswith("-") else [stack, *options]
     return shlex.join(["skep", "stack", "deploy", "-c", "FILE", *words])

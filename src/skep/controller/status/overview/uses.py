@@ -7,13 +7,16 @@ from skep.controller.status.overview.replicas import ReplicaFacts
 from skep.model.overview import ReplicaState, ServiceUse
 
 Place = tuple[str, str]
-"""The two keys of a container in `Measurements`."""
+"""A container's node and ID: its two keys in `Measurements`."""
 
 _RUNNING = frozenset({ReplicaState.RUNNING, ReplicaState.OLD, ReplicaState.UNHEALTHY})
 
 
 def places_of(cluster: str, replicas: Iterable[ReplicaFacts]) -> Iterator[Place]:
-    """One for each replica that may be running. The last measurement of a node that is down does not count."""
+    """Yield the place of each replica that may be running.
+
+    A replica on a node that is down gets an empty one, so that its last measurement does not count.
+    """
     for replica in replicas:
         state = replica.summary.state
         if state is ReplicaState.UNKNOWN:
@@ -23,9 +26,13 @@ def places_of(cluster: str, replicas: Iterable[ReplicaFacts]) -> Iterator[Place]
 
 
 def use_of(service: str, places: Sequence[Place], measurements: Measurements) -> tuple[ServiceUse, ...]:
-    """Empty if no replica is measured. Docker reports no memory for a container that it cannot measure."""
+    """Sum up a service's use of CPU and memory, in a tuple of one. Empty if no replica is measured.
+
+    Docker reports no memory for a container that it cannot measure.
+    """
     found = (measurements[node].get(container) for node, container in places if node in measurements)
-    if not (uses := [use for use in found if use and use.memory_bytes]):
+    uses = [use for use in found if use and use.memory_bytes]
+    if not uses:
         return ()
     whole = total(uses)
     cpus_max = cores(max(use.nano_cpus for use in uses))
