@@ -69,16 +69,17 @@ class DataDrains:
         self._documents = Documents(store, DATA_DRAINS_PATH, DataDrain, is_disposable=True)
         self._documents.listeners.append(self._attend)
         self._drains = self._documents.known
-        """By node ID, as are the fields below."""
+        """The stored requests. They are indexed by node ID, as are the fields below."""
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._waits: dict[str, str] = {}
         """What each task waits for, if not for its move."""
 
     async def begin(self, *, is_restored: bool) -> None:
-        """The requests in a restored store may have been cancelled or finished since, so they are dropped."""
+        """Load the requests. Those in a restored store are dropped: they may have been cancelled or finished since."""
         await self._documents.load()
-        for node_id in list(self._drains) if is_restored else ():
-            await self._delete(node_id)
+        if is_restored:
+            for node_id in list(self._drains):
+                await self._delete(node_id)
 
     async def run(self) -> None:
         for node_id in self._drains:
@@ -95,11 +96,12 @@ class DataDrains:
             return "its data has moved"
         move = drain.pending[0]
         transfer = self._transfer(drain)
-        count = f" ({drain.done + 1} of {len(drain.moves)})" if drain.moves[1:] else ""
+        count = f" ({drain.done + 1} of {len(drain.moves)})" if len(drain.moves) > 1 else ""
         step = f": {transfer.message}" if transfer and transfer.message else ""
-        share = (
-            f", {transfer.bytes_done * 10 // transfer.bytes_total * 10} %" if transfer and transfer.bytes_total else ""
-        )
+        share = ""
+        if transfer and transfer.bytes_total:
+            tenths = transfer.bytes_done * 10 // transfer.bytes_total
+            share = f", {tenths * 10} %"
         return f"moving volume {', '.join(move.volumes)} to {move.target}{count}{step}{share}"
 
     # --- Requests
@@ -109,8 +111,12 @@ class DataDrains:
         data = await self._pins.read(cluster, await self._clusters.manager(cluster))
         survey = survey_of(data, await self._pins.declared(cluster), await self._pins.sites(cluster, data))
         departing = await departing_nodes(self._observations, await self._groups_on(cluster))
-        incoming = ((one, move) for one in self._drains.values() for move in one.pending if move.target_id == node.id)
-        faults = [f"volume {move.volumes[0]} is about to move here from node {one.node}" for one, move in incoming]
+        faults = [
+            f"volume {move.volumes[0]} is about to move here from node {other.node}"
+            for other in self._drains.values()
+            for move in other.pending
+            if move.target_id == node.id
+        ]
         moves = []
         for volumes in movable(survey, node.id):
             request = TransferRequest(TransferKind.MOVE, volumes[0], drain.who, "", cluster, repository)
@@ -133,14 +139,15 @@ class DataDrains:
         source: Node,
         departing: set[str],
     ) -> DrainMove:
-        """A node that its group will replace comes last. A refusal that repeats is not due to the target."""
+        """Plan the move to the first target that accepts it. A node that its group will replace comes last."""
         nodes, obstacle = targets(survey, volumes, source)
         refusals: list[str] = []
-        for node in sorted((one for one in nodes if one.id not in self._drains), key=lambda one: one.id in departing):
+        candidates = [node for node in nodes if node.id not in self._drains]
+        for node in sorted(candidates, key=lambda node: node.id in departing):
             try:
                 plan = await self._transfers.plan(replace(request, node=node.id))
             except RefusedError as error:
-                if str(error) in refusals:
+                if str(error) in refusals:  # a refusal that repeats is not due to the target
                     break
                 refusals.append(str(error))
             else:
@@ -173,7 +180,8 @@ class DataDrains:
         async with self._locks[node_id]:
             if (drain := self._drains.get(node_id)) is None:
                 return False
-            if (transfer := self._transfer(drain)) and transfer.is_active:
+            transfer = self._transfer(drain)
+            if transfer and transfer.is_active:
                 with suppress(RefusedError):  # its pin is moving, so it ends by itself
                     await self._transfers.cancel(transfer.volume, who, why, drain.cluster, transfer.id)
             await self._delete(node_id)
@@ -183,6 +191,7 @@ class DataDrains:
     # --- The worker of a node
 
     def _attend(self, node_id: str) -> None:
+        """Publish the problems of all requests, and make sure that this node has its task."""
         self._publish("data drains", [*map(data_drain_problem, self._drains.values())])
         self._tasks.start(node_id, node_id)
 
@@ -199,7 +208,10 @@ class DataDrains:
         """Take the steps that need no waiting. Returns what the next one waits for, if not for its move."""
         while drain := self._drains.get(node_id):
             try:
-                wait = await (self._move(drain) if drain.pending else self._hand_over(drain))
+                if drain.pending:
+                    wait = await self._move(drain)
+                else:
+                    wait = await self._hand_over(drain)
             except (RefusedError, NotFoundError) as error:
                 await self._give_up(drain, "; ".join(str(error).splitlines()))
             else:
@@ -208,6 +220,7 @@ class DataDrains:
         return ""
 
     async def _move(self, drain: DataDrain) -> str:
+        """Start the next move, or note its end. Raises RefusedError if it has failed or was cancelled."""
         move = drain.pending[0]
         transfer = self._transfer(drain)
         if transfer is None and not await self._has_left(drain, move):
@@ -222,11 +235,11 @@ class DataDrains:
     async def _has_left(self, drain: DataDrain, move: DrainMove) -> bool:
         """Whether a user has taken the volumes to another node meanwhile."""
         pins = await self._pins.stored(drain.cluster)
-        is_away = all(one in pins and pins[one].node_id != drain.node_id for one in move.volumes)
+        is_away = all(volume in pins and pins[volume].node_id != drain.node_id for volume in move.volumes)
         return is_away and not self._in_the_way(drain, move)
 
     async def _start_move(self, drain: DataDrain, move: DrainMove) -> str:
-        """A scheduled backup may be in the way."""
+        """Start the move's transfer, or return what it waits for. A scheduled backup may be in the way."""
         by = drain.drain
         volume = move.volumes[0]
         why = f"drain of node {drain.node}{f': {by.why}' if by.why else ''}"
@@ -247,10 +260,12 @@ class DataDrains:
         return f"waiting for {subject_of(active)}" if active else ""
 
     async def _hand_over(self, drain: DataDrain) -> str:
+        """Queue the node's drain now that its data has moved, and delete the request."""
         nodes = await (await self._clusters.manager(drain.cluster)).nodes({"id": [drain.node_id]})
         if nodes and drain_of(nodes[0]) is None:
             pins = (await self._pins.stored(drain.cluster)).values()
-            if left := sorted(one.volume for one in pins if one.node_id == drain.node_id and not one.exempt):
+            left = sorted(pin.volume for pin in pins if pin.node_id == drain.node_id and not pin.exempt)
+            if left:
                 raise RefusedError(f"volume {', '.join(left)} has come to the node meanwhile")
             if not drain.drain.force and (obstacle := harm(await self._queue.effects(drain.cluster, nodes[0]))):
                 raise RefusedError(obstacle)
@@ -268,7 +283,7 @@ class DataDrains:
         if not drain.pending:
             return None
         record = self._transfers.records.of(drain.cluster, drain.pending[0].volumes[0])
-        return next((one for one in record.transfers if one.id == _id_of(drain)), None)
+        return next((transfer for transfer in record.transfers if transfer.id == _id_of(drain)), None)
 
     # --- Records
 

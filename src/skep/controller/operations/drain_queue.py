@@ -69,7 +69,7 @@ Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
 def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
     """Raise RefusedError if a drain with these effects needs --force."""
     if harm(effects):
-        move = "To move its data first, use --move-data. " if any(one.pinned for one in effects) else ""
+        move = "To move its data first, use --move-data. " if any(effect.pinned for effect in effects) else ""
         raise RefusedError(
             f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
             f"{move}To drain it anyway, use --force"
@@ -77,7 +77,10 @@ def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
 
 
 def _unaccepted(effects: Sequence[DrainEffectView], drain: Drain) -> list[DrainEffectView]:
-    """A transfer's effect has the name of its volume, which may also be that of a service."""
+    """The effects that the drain's request has not accepted in advance.
+
+    A transfer's effect has the name of its volume, which may also be that of a service.
+    """
     return [e for e in effects if e.loses_files or not (e.service in drain.accepted and (e.replicas or e.volumes))]
 
 
@@ -227,13 +230,17 @@ class DrainQueue:
     async def end_maintenance(self, cluster: str, node: Node, who: str, why: str) -> None:
         """Like `activate`, unless a user has drained the node meanwhile."""
         async with self._locks[cluster]:
-            if (now := await self._steps(cluster).read(node)) and is_maintained(now):
+            now = await self._steps(cluster).read(node)
+            if now and is_maintained(now):
                 self._failures.pop(node.id, None)
                 await self._undo(cluster, now)
                 await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
 
     async def _undo(self, cluster: str, node: Node) -> None:
-        """Remove the constraints first: when a node becomes active, Swarm stops every task there that violates one."""
+        """Cancel the node's drain, and make it active.
+
+        The constraints go first: when a node becomes active, Swarm stops every task there that violates one.
+        """
         attempt = self._current.get(cluster)
         steps = self._steps(cluster)
         if attempt is not None and attempt.node.id == node.id:
@@ -313,6 +320,7 @@ class DrainQueue:
         return sorted(queued, key=lambda pair: (pair[0].id not in started, pair[1].since_s, pair[0].id))
 
     async def _drain(self, cluster: str, attempt: "_Attempt") -> None:
+        """Carry out one drain: wait for its turn, move skep's services, and then cancel or finish it."""
         scope = await self._scope(cluster)
 
         async def held() -> str:
@@ -335,7 +343,7 @@ class DrainQueue:
         if turn is None or turn.node_id == node.id:
             return ""
         others = await (await self._clusters.manager(cluster)).nodes({"id": [turn.node_id]}) if turn.is_queued else ()
-        return turn.why if all(availability_of(one) is Availability.DRAINED for one in others) else ""
+        return turn.why if all(availability_of(other) is Availability.DRAINED for other in others) else ""
 
     async def _cancel(self, cluster: str, attempt: "_Attempt", obstacle: str) -> None:
         async with self._locks[cluster]:
@@ -370,10 +378,12 @@ class _SupersededError(Exception):
 
 
 class _Attempt:
-    """One attempt at a drain. Every wait and every change of the node first checks that the request still stands."""
+    """One attempt at a drain. Every wait and every change of the node first checks that the request still stands.
+
+    `lock` excludes the requests for this cluster. `progress` describes the current step for users.
+    """
 
     def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock, lock: asyncio.Lock) -> None:
-        """`lock` excludes the requests for this cluster."""
         self.node = node
         self.drain = drain
         self.progress = ""
@@ -390,7 +400,7 @@ class _Attempt:
 
         async def is_over() -> bool:
             reason = await maintenance()
-            self.progress = reason and f"waiting: {reason}"
+            self.progress = f"waiting: {reason}" if reason else ""
             return not reason
 
         await self._wait(is_over, timeout_s if self.drain.force else math.inf)
@@ -399,7 +409,8 @@ class _Attempt:
         """Wait for the node's runs, and move skep's services off it. Return why to cancel the drain, or ""."""
         node = self.node
         tasks = await self._steps.tasks_on(node)
-        self._slots, runs = moving(tasks, again=node.availability == "drain"), active_runs(tasks)
+        self._slots = moving(tasks, again=node.availability == "drain")
+        runs = active_runs(tasks)
         if node.availability == "drain" or node.state == "down":
             return ""
 
@@ -413,13 +424,14 @@ class _Attempt:
         return await self._move_services(held, predict, timeout_s)
 
     async def _move_services(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
+        """Wait for the groups and for rollouts, then move the replicas. Return why to cancel the drain, or ""."""
         node = self.node
         moves = self._steps.moves
         force = self.drain.force
 
         async def has_turn() -> bool:
             reason = await held()
-            self.progress = reason and f"waiting: {reason}"
+            self.progress = f"waiting: {reason}" if reason else ""
             return not reason
 
         async def may_begin() -> bool:
@@ -437,7 +449,7 @@ class _Attempt:
                 return obstacle
         if force or self.drain.accepted:
             manager = await self._steps.manager()
-            names = {one.service for one in await predict() if one.effect == "stop"}
+            names = {effect.service for effect in await predict() if effect.effect == "stop"}
             self._stopping = {s.id: s.name for s in await manager.services() if s.name in names}
         async with self._lock:
             await self.check()
@@ -448,10 +460,15 @@ class _Attempt:
         if not stuck and await moves.has_begun(node):
             await self._monitor_replacements(timeout_s)
         stuck += await moves.left_behind(node)
-        return await moves.failure(node) or (f"could not move {', '.join(stuck)}" if stuck else "")
+        if failure := await moves.failure(node):
+            return failure
+        return f"could not move {', '.join(stuck)}" if stuck else ""
 
     async def _await_moves(self, timeout_s: float) -> list[str]:
-        """Name the replicas that did not move. Without `force`, each replica that moves restarts the timeout."""
+        """Wait for the replicas to move, and name those that did not.
+
+        Without `force`, each replica that moves restarts the timeout.
+        """
         node = self.node
         moves = self._steps.moves
         remaining = await moves.remaining(node)
@@ -509,6 +526,7 @@ class _Attempt:
         return f"{missing} had not started elsewhere when the drain ended" if missing else ""
 
     async def record_done(self) -> None:
+        """Remove the drain's constraints, and mark it as done in the node's label."""
         node = self.node
         steps = self._steps
         await steps.moves.end(node)
@@ -516,6 +534,7 @@ class _Attempt:
         await steps.update(node, lambda now: False, labels=lambda now: labels_with(self._unchanged(now), done))
 
     async def check(self) -> None:
+        """Raise _SupersededError unless the node still has this request."""
         self._unchanged(await self._steps.read(self.node))
 
     def _unchanged(self, now: Node | None) -> Node:
@@ -528,6 +547,7 @@ class _Attempt:
         deadline_s = self._clock.monotonic_s() + within_s
         while True:
             await self.check()
-            if (met := await condition()) or self._clock.monotonic_s() >= deadline_s:
-                return met
+            is_met = await condition()
+            if is_met or self._clock.monotonic_s() >= deadline_s:
+                return is_met
             await self._clock.sleep(POLL_S)

@@ -20,11 +20,14 @@ ENDED = "ExecEnded"
 LEFT_RUNNING = "; the command may still be running"
 
 SESSIONS_MAX = 128
-"""Open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
+"""The most open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
 
 
 class ExecSessions:
-    """Both events of a session start with the same title, such as `exec 3f9a01c2 in web.3 on node-1 by ann`."""
+    """Runs the sessions of `skep exec`, and records an event at the start and the end of each.
+
+    Both events start with the same title, such as `exec 3f9a01c2 in web.3 on node-1 by ann`.
+    """
 
     def __init__(
         self, replicas: Replicas, engines: NodeEngines, events: EventLog, clock: Clock, rng: random.Random
@@ -79,7 +82,7 @@ class ExecSessions:
         return result
 
     async def _end(self, key: Key, text: str, unfinished: Process | None) -> None:
-        """The event is recorded even if a shutdown cancels the hang-up."""
+        """Hang up an unfinished command, and record the session's end, even if a shutdown cancels the hang-up."""
         has_ended = False
         try:
             has_ended = unfinished is None or await unfinished.hang_up()
@@ -103,6 +106,7 @@ class ExecSessions:
 
 
 def _outcome(error: SkepError) -> str:
+    """Describe a failed session for its event. An engine's own message is left out."""
     if isinstance(error, DisconnectedError):
         return str(error)
     return "the client sent an invalid message" if isinstance(error, InvalidError) else "the engine refused the command"

@@ -76,7 +76,7 @@ class Replica:
 
 
 class Replicas:
-    """Looks up replicas. `observe` returns a recent reconcile of a workload, or None before the first."""
+    """Looks up replicas by name, from a recent reconcile of their workload."""
 
     def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, observations: Observations) -> None:
         self._catalog = catalog
@@ -182,7 +182,7 @@ def _containers(key: Key, seen: LastReconcile, actuator: ContainerActuator) -> l
 def _matches(replica: Replica, selector: str) -> bool:
     """Whether the selector names the replica's node, or starts the ID of its task, container or node."""
     ids = (replica.id, replica.container, replica.task.node_id if replica.task else "")
-    is_id = len(selector) >= ID_PREFIX_MIN and any(one.startswith(selector) for one in ids)
+    is_id = len(selector) >= ID_PREFIX_MIN and any(id.startswith(selector) for id in ids)
     return is_id or selector == replica.node_name
 
 
@@ -205,7 +205,7 @@ class NoNodeEndpointError(RefusedError):
 
 
 class NodeEngines:
-    """Finds the engines of nodes. `seen` returns a group's last reconcile, and `observe` a recent one."""
+    """Finds the engines of nodes. `templates` are the `node_endpoint` of each cluster."""
 
     def __init__(
         self,
@@ -243,13 +243,13 @@ class NodeEngines:
         name = node.name
         if node.state == "down":
             raise UnavailableError(f"node {name} is down")
-        if (
-            endpoint := await self._configured_endpoint(cluster, node)
+        endpoint = (
+            await self._configured_endpoint(cluster, node)
             or await self._host_endpoint(cluster, node)
             or await self._machine_endpoint(cluster, node)
-        ):
-            return self._engines.engine(endpoint)
-        if endpoint := self._template_endpoint(cluster, node):
+            or self._template_endpoint(cluster, node)
+        )
+        if endpoint:
             return self._engines.engine(endpoint)
         raise NoNodeEndpointError(f"skep has no endpoint for the engine of node {name}. {_set_template(cluster)}")
 
@@ -308,9 +308,8 @@ class NodeEngines:
                 continue
             machine = _machine_of(node, seen)
             if machine is None and any(member.node is None for member in seen.observed.members):
-                machine = _machine_of(
-                    node, await self._observations.seen_fresh(document.key) or seen
-                )  # it may have just joined
+                fresh = await self._observations.seen_fresh(document.key)  # it may have just joined
+                machine = _machine_of(node, fresh or seen)
             if machine is not None:
                 if (plugin := self._reachable(document)) is None:
                     return self._reach.login_endpoint(document.key.name, cluster, machine) if self._reach else ""

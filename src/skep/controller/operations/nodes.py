@@ -47,6 +47,8 @@ class _Machine:
 
 @dataclass(frozen=True, slots=True)
 class _Found:
+    """A Swarm node, with its cluster and its machine."""
+
     cluster: str
     node: Node
     machine: _Machine
@@ -120,7 +122,7 @@ class Nodes:
     async def _drain_after(
         self, found: _Found, moves: tuple[DrainMove, ...], drain: Drain, *, dry_run: bool
     ) -> NodeChangeView:
-        """Nothing moves if the drain that follows would be refused."""
+        """Request a drain that first moves the node's volumes. Nothing moves if the drain would be refused."""
         effects = await self._queue.effects(found.cluster, found.node, moves)
         if not dry_run:
             if not drain.force:
@@ -129,7 +131,9 @@ class Nodes:
         return NodeChangeView(self._view(found), not dry_run, effects, moves)
 
     async def _drain_again(self, found: _Found, moving: DataDrain, *, adds_force: bool) -> NodeChangeView:
-        if is_changed := adds_force and not moving.drain.force:
+        """Answer a repeated request for a node whose data is moving. It can only add `force`."""
+        is_changed = adds_force and not moving.drain.force
+        if is_changed:
             await self._data.force(found.node.id)
         effects = await self._queue.effects(found.cluster, found.node, moving.pending)
         return NodeChangeView(await self._fresh_view(found), is_changed, effects, moving.pending)
@@ -149,7 +153,7 @@ class Nodes:
         if view.kind != Kind.WORKLOAD.value or not any(member.node_id for member in view.members):
             return view
         machines = await self._machines(view.cluster)
-        members = (replace(one, machine=machines.get(one.node_id, _Machine()).id) for one in view.members)
+        members = (replace(row, machine=machines.get(row.node_id, _Machine()).id) for row in view.members)
         return replace(view, members=tuple(members))
 
     async def find_alive(self, name: str, cluster: str) -> NodeView:
@@ -159,19 +163,19 @@ class Nodes:
     async def _find(self, name: str, cluster: str, *, prefers_alive: bool = False) -> _Found:
         """Find the one node that a request may change."""
         found, errors = await self._search(cluster)
-        matches = [one for one in found if name in one.names]
+        matches = [match for match in found if name in match.names]
         if not matches and len(name) >= ID_PREFIX_MIN:
-            matches = [one for one in found if one.node.id.startswith(name)]
-        if prefers_alive and len({address_of(one.node) for one in matches}) == 1:
-            matches = [one for one in matches if one.node.state != "down"] or matches
-        if errors and not any(one.node.id == name for one in matches):
+            matches = [match for match in found if match.node.id.startswith(name)]
+        if prefers_alive and len({address_of(match.node) for match in matches}) == 1:
+            matches = [match for match in matches if match.node.state != "down"] or matches
+        if errors and not any(match.node.id == name for match in matches):
             advice = f". It may have a node {name} too: add --cluster {matches[0].cluster}" if matches else ""
             raise UnavailableError("; ".join(errors) + advice)
         if not matches:
             raise self._not_found(name, cluster, found)
         if len(matches) > 1:
             listed = ", ".join(f"{m.node.id} ({m.node.hostname} in {m.cluster}, {m.node.state})" for m in matches)
-            advice = " or --cluster" if len({one.cluster for one in matches}) > 1 else ""
+            advice = " or --cluster" if len({match.cluster for match in matches}) > 1 else ""
             raise RefusedError(f"{name} matches {len(matches)} nodes: {listed}. Use the node's ID{advice}")
         machine = matches[0].machine
         if machine.leaving:
@@ -179,11 +183,13 @@ class Nodes:
         return matches[0]
 
     def _not_found(self, name: str, cluster: str, found: Sequence[_Found]) -> SkepError:
-        for other in () if cluster else filter(self.why_no_swarm, self._static.names()):
-            if not found or any(name in (e.source, e.hostname) for e in self._static.known(other).engines):
-                return RefusedError(self.why_no_swarm(other))
-        similar = get_close_matches(name, {known for one in found for known in one.names})
-        similar = sorted(one.node.hostname for one in found if name in one.node.hostname)[:3] or similar
+        """Build the error for an unknown node: it may be a plain Engine, or a typo."""
+        if not cluster:
+            for other in filter(self.why_no_swarm, self._static.names()):
+                if not found or any(name in (e.source, e.hostname) for e in self._static.known(other).engines):
+                    return RefusedError(self.why_no_swarm(other))
+        similar = get_close_matches(name, {known for entry in found for known in entry.names})
+        similar = sorted(entry.node.hostname for entry in found if name in entry.node.hostname)[:3] or similar
         advice = f"Did you mean {' or '.join(similar)}?" if similar else "List the nodes with `skep node ls`"
         return NotFoundError(f"there is no node {name}{f' in cluster {cluster}' if cluster else ''}. {advice}")
 
@@ -204,7 +210,7 @@ class Nodes:
         results = await asyncio.gather(*map(self._nodes_of, await self.names(cluster)))
         if why := self.why_no_swarm(cluster):
             raise RefusedError(why)
-        return [one for found, _ in results for one in found], [error for _, error in results if error]
+        return [entry for found, _ in results for entry in found], [error for _, error in results if error]
 
     async def _nodes_of(self, cluster: str) -> tuple[Sequence[_Found], str]:
         try:
@@ -228,7 +234,9 @@ class Nodes:
             leaving = {
                 e.member for e in state.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)
             }
-            for member in state.seen.observed.members if state.seen else ():
+            if state.seen is None:
+                continue
+            for member in state.seen.observed.members:
                 if member.node is not None:
                     machines[member.node.id] = _Machine(member.id, member.slot or "", key.name, member.id in leaving)
         return machines

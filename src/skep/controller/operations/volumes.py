@@ -1,4 +1,9 @@
-"""Serves the requests about volumes: list, pin and remove. `planner/volumes/changes.py` decides."""
+"""Serves the requests about volumes: list, pin and remove. `planner/volumes/changes.py` decides.
+
+A *pin* is a node label and a constraint that keep a service on the node that has its volume. An *old copy* is the
+volume's data on a node that its pin no longer names. A *transfer* is a backup, restore or move. Changes run under
+the cluster's lock of the pins, and are refused while a transfer uses the volume.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -90,20 +95,21 @@ class Volumes:
         """The volumes of one cluster, or of all."""
         names = await self._nodes.names(cluster)
         results = await asyncio.gather(*map(self._listed, names))
-        if all(one is None for one in results) and (why := self._nodes.why_no_swarm(cluster, "pinned volumes")):
+        found = [listed for listed in results if listed]
+        if not found and (why := self._nodes.why_no_swarm(cluster, "pinned volumes")):
             raise RefusedError(why)
-        found = [one for one in results if one]
-        volumes = tuple(volume for one in found for volume in one.volumes)
+        volumes = tuple(volume for listed in found for volume in listed.volumes)
         unsaved = [gap for name in names for gap in await self._unsaved(name, volumes)]
-        return VolumeListView(volumes, tuple(error for one in found for error in one.errors), tuple(unsaved))
+        return VolumeListView(volumes, tuple(error for listed in found for error in listed.errors), tuple(unsaved))
 
     async def _unsaved(self, cluster: str, volumes: Sequence[VolumeView]) -> Sequence[Gap]:
+        """The cluster's mounts that no backup covers, except for the listed volumes."""
         listed = {volume.name for volume in volumes if volume.cluster == cluster}
         gaps = await self._gaps.of_mounts(cluster, await self._pins.stored(cluster))
         return [gap for gap in gaps if gap.name not in listed]
 
     async def _listed(self, cluster: str) -> VolumeListView | None:
-        """None for a cluster that is neither a Swarm nor made of plain Engines."""
+        """The volumes of one cluster, or None if it is neither a Swarm nor made of plain Engines."""
         if self._places.is_plain(cluster) and not self._kept_on_engines(cluster, await self._places.specs(cluster)):
             return VolumeListView()
         try:
@@ -118,14 +124,15 @@ class Volumes:
                 await self._last_seen(cluster),
                 (f"cannot list the volumes of cluster {cluster}: {str(error) or f'no response within {LIST_S:g} s'}",),
             )
-        leftovers = (one.volume for one in self._transfers.all() if one.cluster == cluster and one.old_copies)
+        records = self._transfers.all()
+        leftovers = (record.volume for record in records if record.cluster == cluster and record.old_copies)
         found = [survey.site(volume) for volume in sorted({*survey.sites, *leftovers})]
         views = await self._with_transfers(cluster, [view_of(site, cluster) for site in found], survey.data.nodes)
-        return VolumeListView(tuple(one for one in views if one.name in survey.sites or one.old_copies))
+        return VolumeListView(tuple(view for view in views if view.name in survey.sites or view.old_copies))
 
     def _kept_on_engines(self, cluster: str, specs: Sequence[WorkloadSpec]) -> Sequence[str]:
         """The volumes that the workloads keep, and those that a transfer has read or created."""
-        copied = {one.volume for one in self._transfers.all() if one.cluster == cluster}
+        copied = {record.volume for record in self._transfers.all() if record.cluster == cluster}
         return sorted(copied.union(*map(kept_volumes, specs)))
 
     async def _on_engines(
@@ -137,7 +144,9 @@ class Volumes:
             for engine in engines
             if name in engine.volumes
         ]
-        errors = (f"cannot list the volumes of engine {one.name}: {one.error}" for one in engines if one.error)
+        errors = (
+            f"cannot list the volumes of engine {engine.name}: {engine.error}" for engine in engines if engine.error
+        )
         return VolumeListView(await self._with_transfers(cluster, views), tuple(errors))
 
     async def _with_transfers(
@@ -160,17 +169,20 @@ class Volumes:
                 backup_s=record.last_good.snapshot_s if record.last_good else 0.0,
                 repository=policy.to if policy else "",
                 transfer=record.active,
-                old_copies=tuple(one for id, one in copies.items() if id not in (view.node_id, target)),
+                old_copies=tuple(copy for id, copy in copies.items() if id not in (view.node_id, target)),
                 damage=record.damage,
                 policy=policy_text(policy, self._clock.wall_s()),
                 is_backup_lost=record.lost_backup is not None,
-                backup_error=next((one.error for one in failed_backups(record)), ""),
+                backup_error=next((backup.error for backup in failed_backups(record)), ""),
             )
 
         return await self._with_stacks(cluster, [*map(completed, views)]) if views else ()
 
     async def _with_stacks(self, cluster: str, views: Sequence[VolumeView]) -> tuple[VolumeView, ...]:
-        """A stack without a policy may have a set from a command."""
+        """Add the backups of whole stacks to the volumes that have no policy of their own.
+
+        A stack without a policy may have a backup from a command.
+        """
         backups = (backup for record in self._stacks.all() for backup in (record.last_good, record.active) if backup)
         owners = {
             **{part.volume: (last.stack, None) for last in backups if last.cluster == cluster for part in last.parts},
@@ -189,24 +201,25 @@ class Volumes:
         return old_copies_by_node(self._transfers.document(cluster, volume), nodes)
 
     async def _last_seen(self, cluster: str) -> tuple[VolumeView, ...]:
+        """The volumes as their stored pins describe them, for a cluster that does not respond."""
         pins = (await self._pins.stored(cluster)).values()
-        views = [VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins]
+        views = [VolumeView(pin.volume, cluster, VolumeState.UNKNOWN, pin.node_name, pin.node_id) for pin in pins]
         return await self._with_transfers(cluster, views)
 
     async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
         """The volumes of a workload or stack. This reads only its own services, and nothing if they have no volume."""
         specs = await self._users(key, cluster)
-        names = {volume for one in specs for volume in kept_volumes(one)}
+        names = {volume for spec in specs for volume in kept_volumes(spec)}
         if not names:
             return ()
         try:
             async with asyncio.timeout(DESCRIBE_S):
                 if self._nodes.why_no_swarm(cluster):
                     listed = await self._on_engines(cluster, await self._places.engine_volumes(cluster) or (), specs)
-                    return tuple(one for one in listed.volumes if one.name in names)
-                data = await self._read_own(cluster, {one.name for one in specs})
+                    return tuple(view for view in listed.volumes if view.name in names)
+                data = await self._read_own(cluster, {spec.name for spec in specs})
         except (SkepError, TimeoutError):
-            return tuple(one for one in await self._last_seen(cluster) if one.name in names)
+            return tuple(view for view in await self._last_seen(cluster) if view.name in names)
         found = changes.survey_of(data, specs, sites(data)).sites
         views = [view_of(site, cluster) for site in found.values() if site.volume in names]
         return await self._with_transfers(cluster, views, data.nodes)
@@ -216,17 +229,20 @@ class Volumes:
         if key.kind is Kind.GROUP or not cluster or cluster in self._pins.shared:
             return ()
         specs = await self._pins.declared(cluster)
-        return [one for one in specs if one.key == key or (one.stack and Key(Kind.STACK, one.stack.stack) == key)]
+        return [spec for spec in specs if spec.key == key or (spec.stack and Key(Kind.STACK, spec.stack.stack) == key)]
 
     async def _read_own(self, cluster: str, names: Collection[str]) -> SwarmData:
         manager = await self._clusters.manager(cluster)
-        services = [one for one in await manager.services({"name": sorted(names)}) if one.name in names]
-        tasks = await manager.tasks({"service": [one.id for one in services]}) if services else ()
+        services = [service for service in await manager.services({"name": sorted(names)}) if service.name in names]
+        tasks = await manager.tasks({"service": [service.id for service in services]}) if services else ()
         return SwarmData(await manager.nodes(), services, tasks, await self._pins.stored(cluster))
 
     async def require_freeable(self, key: Key) -> None:
-        """A transfer starts only the services that skep still manages. This calls no engine."""
-        for cluster in sorted({one.cluster for one in self._transfers.open()}):
+        """Raise RefusedError if a transfer will stop one of the object's services, or has yet to start it again.
+
+        A transfer starts only the services that skep still manages. This calls no engine.
+        """
+        for cluster in sorted({record.cluster for record in self._transfers.open()}):
             for spec in await self._users(key, cluster):
                 if transfer := stopper_of(spec, self._transfers.open(cluster)):
                     raise RefusedError(f"{spec.name} could stay stopped: {busy_refusal(transfer)}")
@@ -235,9 +251,9 @@ class Volumes:
         """What becomes of an object's pins when it is freed. This calls no engine."""
         found = []
         for cluster in await self._nodes.names(""):
-            names = {volume for one in await self._users(key, cluster) for volume in kept_volumes(one)}
+            names = {volume for spec in await self._users(key, cluster) for volume in kept_volumes(spec)}
             pins = (await self._pins.stored(cluster)).values() if names else ()
-            found += [f"{one.volume} to node {one.node_name}" for one in pins if one.labelled and one.volume in names]
+            found += [f"{pin.volume} to node {pin.node_name}" for pin in pins if pin.labelled and pin.volume in names]
         if not found:
             return ()
         note = (
@@ -256,7 +272,7 @@ class Volumes:
         """The one Swarm that has the volume. Raises NotFoundError if none does."""
         volume = request.volume
         found = await self._on_swarms(request.cluster)
-        clusters = [one.cluster for one in found.volumes if one.name == volume]
+        clusters = [view.cluster for view in found.volumes if view.name == volume]
         if found.errors:
             advice = "" if request.cluster else ". If the volume is in another cluster, add --cluster"
             raise UnavailableError("; ".join(found.errors) + advice)
@@ -266,20 +282,26 @@ class Volumes:
             for other in await self._nodes.names(request.cluster):
                 if (why := self._nodes.why_no_swarm(other, "pins")) and await self._places.is_used(other, volume):
                     raise RefusedError(why)
-            advice = did_you_mean(volume, (one.name for one in found.volumes)) or ": see `skep volume ls`"
+            advice = did_you_mean(volume, (view.name for view in found.volumes)) or ": see `skep volume ls`"
             raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
         return clusters[0]
 
     async def _on_swarms(self, cluster: str) -> VolumeListView:
-        names = [one for one in await self._nodes.names(cluster) if not self._nodes.why_no_swarm(one)]
+        """The volumes of this Swarm, or of all Swarms. Raises RefusedError for another kind of cluster."""
+        names = [name for name in await self._nodes.names(cluster) if not self._nodes.why_no_swarm(name)]
         found = dict(zip(names, await asyncio.gather(*map(self._listed, names)), strict=True))
         if why := self._nodes.why_no_swarm(cluster, "pinned volumes"):
             raise RefusedError(why)
-        lists = [one for name, one in found.items() if one and not self._nodes.why_no_swarm(name)]
-        return VolumeListView(sum((one.volumes for one in lists), ()), sum((one.errors for one in lists), ()))
+        lists = [listed for name, listed in found.items() if listed and not self._nodes.why_no_swarm(name)]
+        return VolumeListView(
+            sum((listed.volumes for listed in lists), ()), sum((listed.errors for listed in lists), ())
+        )
 
     def _require_idle(self, cluster: str, volumes: Iterable[str]) -> None:
-        """Call this under the lock of the pins, without which no transfer starts."""
+        """Raise RefusedError if a transfer uses one of the volumes.
+
+        Call this under the lock of the pins, without which no transfer starts.
+        """
         if active := self._transfers.holder(cluster, volumes):
             raise RefusedError(busy_refusal(active))
 
@@ -298,7 +320,11 @@ class Volumes:
         self._observations.require_started()
         if not node and (accepted := await self._accept_damage(request)):
             return accepted
-        cluster, node_id = await self._place(request, node) if node else (await self._cluster_of(request), "")
+        if node:
+            cluster, node_id = await self._place(request, node)
+        else:
+            cluster = await self._cluster_of(request)
+            node_id = ""
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
@@ -329,13 +355,18 @@ class Volumes:
 
     def _partial_copies(self, cluster: str, survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> Iterator[str]:
         for volume in volumes:
-            if (old := self._old_copies(cluster, volume, survey.data.nodes).get(node.id)) and not old.is_whole:
+            old = self._old_copies(cluster, volume, survey.data.nodes).get(node.id)
+            if old and not old.is_whole:
                 yield f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
 
     async def _accept_damage(self, request: VolumeRequest) -> VolumeChangeView | None:
         """Let services start on a copy that a restore has left incomplete. None if the volume has no such copy."""
         volume = request.volume
-        damaged = [one.cluster for one in self._transfers.open(request.cluster) if one.volume == volume and one.damage]
+        damaged = [
+            record.cluster
+            for record in self._transfers.open(request.cluster)
+            if record.volume == volume and record.damage
+        ]
         if not damaged:
             return None
         cluster = await self._places.cluster_of(volume, request.cluster)
@@ -356,7 +387,7 @@ class Volumes:
         return plan
 
     async def _mark_accepted(self, cluster: str, volume: str) -> None:
-        """The partial copy in use counts as whole from now on."""
+        """Mark the partial copy that is in use as whole."""
         if self._places.is_plain(cluster):
             return
         manager = await self._clusters.manager(cluster)
@@ -370,7 +401,9 @@ class Volumes:
         if not is_local(Mount(type="volume", target="", source=request.volume)):
             raise NotFoundError(f"{request.volume!r} is not the name of a local volume")
         found = await self._nodes.find_alive(node, request.cluster)
-        others = {one.cluster for one in (await self._on_swarms(request.cluster)).volumes if one.name == request.volume}
+        others = {
+            view.cluster for view in (await self._on_swarms(request.cluster)).volumes if view.name == request.volume
+        }
         if others and found.cluster not in others:
             raise RefusedError(
                 f"volume {request.volume} is in cluster {min(others)}, but node {node} is in {found.cluster}. For a "
@@ -379,15 +412,15 @@ class Volumes:
         return found.cluster, found.id
 
     def _require_pinnable(self, cluster: str, survey: VolumeSurvey, volume: str) -> None:
-        """The next reconcile would release these pins again."""
+        """Refuse a pin that the next reconcile would release again: of a shared or a disposable volume."""
         if cluster in self._pins.shared:
             raise RefusedError(f"cluster {cluster} needs no pins: its settings say shared_volumes = true")
-        users = [one for one in survey.specs if any(is_local(m) and m.source == volume for m in one.mounts)]
-        if users and not any(volume in kept_volumes(one) for one in users):
+        users = [spec for spec in survey.specs if any(is_local(m) and m.source == volume for m in spec.mounts)]
+        if users and not any(volume in kept_volumes(spec) for spec in users):
             raise RefusedError(f"volume {volume} is disposable. To pin it, deploy {users[0].name} without that mark")
 
     async def _look(self, cluster: str, survey: VolumeSurvey, volume: str, node_id: str) -> VolumePresence:
-        """Ask the nodes, unless the volume stays where it is."""
+        """Ask the nodes which of them have the volume, unless it stays where it is."""
         site = survey.site(volume)
         if site.node and node_id in ("", site.node.id) and not changes.moves(site, site.node):
             return VolumePresence()
@@ -396,7 +429,10 @@ class Volumes:
     async def _pin_all(
         self, cluster: str, manager: Engine, survey: VolumeSurvey, volumes: Sequence[str], node: Node
     ) -> None:
-        """The labels come first: a constraint without its label stops the service."""
+        """Pin the volumes to the node, and constrain their services.
+
+        The labels come first: a constraint without its label stops the service.
+        """
         for volume in volumes:
             if node.id in self._old_copies(cluster, volume, survey.data.nodes):
                 await change_mark(manager, node.id, volume, as_whole)
@@ -406,7 +442,10 @@ class Volumes:
             await constrain(manager, service, volumes)
 
     async def _note_pin(self, cluster: str, survey: VolumeSurvey, site: VolumeSite, node: Node) -> None:
-        """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
+        """Update the record of a volume's old copies after a pin.
+
+        A return to an old copy makes the present one old. So does a pin away from a half-restored one.
+        """
         document = self._transfers.document(cluster, site.volume)
         pin = site.pin
         old = self._old_copies(cluster, site.volume, survey.data.nodes).get(node.id)
@@ -440,9 +479,8 @@ class Volumes:
                 return await self._remove_copy(request, cluster, survey, node)
             site = survey.site(volume)
             seen = await self._pins.look_for(cluster, volume, survey.data.nodes)
-            seen = replace(
-                seen, has=seen.has | self._old_copies(cluster, volume, survey.data.nodes).keys() - seen.lacks
-            )
+            old_copies = self._old_copies(cluster, volume, survey.data.nodes).keys() - seen.lacks
+            seen = replace(seen, has=seen.has | old_copies)
             if site.services and not (request.force or request.dry_run):
                 raise RefusedError(
                     f"{', '.join(site.services)} would lose all data of volume {volume}. Remove the service first, or "
@@ -470,6 +508,7 @@ class Volumes:
     async def _remove_copy(
         self, request: VolumeRequest, cluster: str, survey: VolumeSurvey, name: str
     ) -> VolumeChangeView:
+        """Delete the old copy on the node `name`. If skep has no endpoint for that node, only forget the copy."""
         volume = request.volume
         data = survey.data
         site = survey.site(volume)
@@ -520,9 +559,12 @@ class Volumes:
         return ""
 
     async def _clear(self, engine: Engine, volume: str) -> None:
-        """Swarm keeps the containers of past tasks, and Docker deletes no volume that a container refers to."""
+        """Remove the tasks' containers that mount the volume, each once it has stopped. Gives up after STOP_S.
+
+        Swarm keeps the containers of past tasks, and Docker deletes no volume that a container refers to.
+        """
         for _ in range(int(STOP_S)):
-            tasks = [one for one in await engine.containers({TASK_LABEL: ""}) if _mounts(one, volume)]
+            tasks = [found for found in await engine.containers({TASK_LABEL: ""}) if _mounts(found, volume)]
             for container in tasks:
                 if container.state in ("created", "exited", "dead"):
                     await engine.remove_container(container.id, keep_volumes=True)
@@ -532,11 +574,14 @@ class Volumes:
 
 
 def _users_of(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[str, ...]:
-    return tuple(sorted(one.name for one in specs if volume in kept_volumes(one)))
+    return tuple(sorted(spec.name for spec in specs if volume in kept_volumes(spec)))
 
 
 def _given_up(site: VolumeSite, origin: str, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:
-    """A half-restored copy that is still on its node must not be found again as the volume."""
+    """Update a volume's stored transfers after its removal.
+
+    A half-restored copy that is still on its node must not be found again as the volume.
+    """
     if site.pin and is_deleted:
         document = without_old_copy(document, site.pin.node_id)
     elif site.pin and document.damage:
@@ -545,7 +590,7 @@ def _given_up(site: VolumeSite, origin: str, document: StoredTransfers, *, is_de
 
 
 def _mounts(container: Container, volume: str) -> bool:
-    return any(one.name == volume for one in container.volumes)
+    return any(mount.name == volume for mount in container.volumes)
 
 
 def _by_hand(volume: str, node: str) -> str:
@@ -556,7 +601,7 @@ def _pin_plan(cluster: str, survey: VolumeSurvey, seen: Mapping[str, VolumePrese
     """The plan for the volumes in `seen`, of which the user has named the first."""
     volumes = [*seen]
     unpinned = changes.to_constrain(survey, volumes)
-    jobs = [one for one in unpinned if changes.would_rerun(survey.data, one, volumes)]
+    jobs = [job for job in unpinned if changes.would_rerun(survey.data, job, volumes)]
     for service in unpinned:
         if service not in jobs:
             changes.require_settled(service)
@@ -566,7 +611,7 @@ def _pin_plan(cluster: str, survey: VolumeSurvey, seen: Mapping[str, VolumePrese
         cluster,
         node.name,
         steps=(*labels, *changes.service_steps(survey, volumes, node, jobs)),
-        losses=tuple(filter(None, (changes.loss(survey, survey.site(one), node, seen[one]) for one in volumes))),
+        losses=tuple(filter(None, (changes.loss(survey, survey.site(name), node, seen[name]) for name in volumes))),
         notes=tuple(changes.notes(survey, seen, node, jobs)),
     )
 
@@ -574,7 +619,10 @@ def _pin_plan(cluster: str, survey: VolumeSurvey, seen: Mapping[str, VolumePrese
 def _removal_plan(
     cluster: str, survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence, holder: Node | None, target: Node | None
 ) -> VolumeChangeView:
-    """`holder` is the node on which skep deletes the volume, and `target` the one on which its services start anew."""
+    """The plan of a volume's removal.
+
+    `holder` is the node on which skep deletes the volume, and `target` the one on which its services start anew.
+    """
     volume = site.volume
     plan = VolumeChangeView(volume, cluster, steps=(f"remove the pin of volume {volume}",))
     if target:

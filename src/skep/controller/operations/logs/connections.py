@@ -11,16 +11,16 @@ from skep.model.logs import LogLine, LogOptions
 from skep.ports import Engine, StreamsLogs, can
 
 CONNECTIONS_MAX = 1000
-"""Open logs of all clients together. Each takes a file descriptor and a buffer."""
+"""The most open logs of all clients together. Each takes a file descriptor and a buffer."""
 
 OPENING_MAX = 4
-"""Logs that are being opened on one node at the same time."""
+"""The most logs that are being opened on one node at the same time."""
 
 RESPONSE_TIMEOUT_S = 10.0
-"""A manager waits forever for the logs of a node that has just failed."""
+"""The timeout for a response. A manager waits forever for the logs of a node that has just failed."""
 
 SCAN_TIMEOUT_S = 120.0
-"""To find a time, an engine scans the log from its start and sends nothing meanwhile."""
+"""The timeout for a request with a start time. An engine scans the log from its start, and sends nothing meanwhile."""
 
 
 class _NodeQueue:
@@ -34,7 +34,7 @@ class _NodeQueue:
     async def turn(self) -> AsyncIterator[None]:
         timeouts = self._timeouts
         async with self._slots:
-            if self._timeouts > timeouts:
+            if self._timeouts > timeouts:  # another request has timed out while this one was queued
                 raise TimeoutError
             try:
                 async with asyncio.timeout(RESPONSE_TIMEOUT_S):
@@ -57,7 +57,9 @@ class LogConnections:
 
     async def read(self, replica: Replica, options: LogOptions) -> AsyncGenerator[list[LogLine]]:
         """Yield non-empty lists of lines. Raises the errors of `StreamsLogs.logs`."""
-        timeout_s = None if options.follow else SCAN_TIMEOUT_S if options.since_ns else RESPONSE_TIMEOUT_S
+        timeout_s = None
+        if not options.follow:
+            timeout_s = SCAN_TIMEOUT_S if options.since_ns else RESPONSE_TIMEOUT_S
         queue = self._queues.setdefault((replica.cluster, replica.node_name), _NodeQueue())
         try:
             async with aclosing(self._connect(replica, options)) as log:

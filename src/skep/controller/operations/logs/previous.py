@@ -19,7 +19,7 @@ from skep.ports import Clock, LogFiles
 from skep.system.logs import log
 
 LINES = 1000
-"""Of each replica."""
+"""The lines that are saved of each replica."""
 
 LINE_LENGTH = 4000
 """A longer line is cut, and ends in an ellipsis."""
@@ -30,7 +30,7 @@ READ_S = RESPONSE_TIMEOUT_S + 2
 
 @dataclass(frozen=True, slots=True)
 class PreviousLogs:
-    """Each workload has a file, named after its UID."""
+    """Saves and serves the output behind `--previous`. Each workload has a file, named after its UID."""
 
     files: LogFiles | None
     catalog: SpecCatalog
@@ -40,12 +40,15 @@ class PreviousLogs:
     _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def save(self, workloads: Iterable[str]) -> None:
-        """A failure never keeps a service from stopping."""
+        """Save the last lines of these workloads. A failure never keeps a service from stopping."""
         if self.files:
             await asyncio.gather(*(self._save(self.files, Key(Kind.WORKLOAD, name)) for name in workloads))
 
     async def _save(self, files: LogFiles, key: Key) -> None:
-        """Earlier lines stay until new ones push them out: the backup of a second volume stops a service again."""
+        """Add the workload's current output to its file.
+
+        Earlier lines stay until new ones push them out: the backup of a second volume stops a service again.
+        """
         if (document := await self.catalog.get(key)) is None:
             return
         new = await self._read(key)
@@ -62,7 +65,7 @@ class PreviousLogs:
             log.warning("cannot save the output of a workload", workload=key.name, error=str(error))
 
     async def _read(self, key: Key) -> SavedOutput:
-        """A stopped container of a plain Engine keeps its log."""
+        """Read the last lines of the workload's Swarm tasks. A stopped container of a plain Engine keeps its log."""
         batches: list[LogBatch] = []
         warnings: list[LogWarning] = []
         try:
@@ -70,7 +73,8 @@ class PreviousLogs:
                 tasks = [replica for replica in await self.replicas.of_workload(key) if replica.task]
                 with closing(MergedLog(self.connections, self.clock, LogOptions(LINES), tasks, None)) as stream:
                     while not (batches and batches[-1].last):
-                        batches += filter(None, [await stream.read(READ_S)])
+                        if batch := await stream.read(READ_S):
+                            batches.append(batch)
         except (SkepError, TimeoutError) as error:
             warnings.append(LogWarning((), str(error) or f"it was not read within {READ_S:g} s before the stop"))
         lines = [(source, _cut(line)) for batch in batches for source, line in batch.lines]

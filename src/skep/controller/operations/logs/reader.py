@@ -35,7 +35,7 @@ DISORDER_NS = 5 * SECOND_NS
 """A generous limit for how far stdout and stderr are out of order in a log."""
 
 BUSY_BYTES_PER_S = 256 * 1024
-"""About 1,000 lines a second."""
+"""The rate at which a log counts as busy: about 1,000 lines a second."""
 
 POLL_S = 0.25
 RETRY_S = 1.0
@@ -82,8 +82,8 @@ class LogReader:
         self._context = context
         self._replica = replica
         self._located = start is not None
-        self._read_to = copy(start or Position())
-        self._taken_to = copy(start or Position())
+        self._read_to = copy(start or Position())  # after the last line put into the buffer
+        self._taken_to = copy(start or Position())  # after the last line taken from it
         self._bytes = 0
         self._has_room = asyncio.Event()
         self._listed = True
@@ -131,6 +131,7 @@ class LogReader:
             self._following.reschedule(0)
 
     async def _run(self) -> None:
+        """Read until the log ends. A failure becomes a warning, and is retried while the client follows."""
         self._read_to.finished = False
         while True:
             try:
@@ -147,7 +148,8 @@ class LogReader:
                     node = f"node {self._replica.node_name}"
                     needs_node = isinstance(error, UnavailableError) and node not in str(error)
                     self._context.warn(self._replica.name, f"{node}: {error}" if needs_node else str(error))
-                self._has_warned, self.unreadable = True, isinstance(error, RejectedError)
+                self._has_warned = True
+                self.unreadable = isinstance(error, RejectedError)
                 if self._context.options.follow and self._listed and not self.unreadable:
                     self._leave_backlog()
                     await self._context.clock.sleep(RETRY_S)
@@ -182,7 +184,8 @@ class LogReader:
         async with aclosing(self._resume(follow=False) if self._located else self._tail()) as log:
             async for lines in log:
                 await self._wait_for_room()
-                count, size = count + len(lines), size + sum(map(size_of, lines))
+                count += len(lines)
+                size += sum(map(size_of, lines))
                 for line in lines:
                     if unfinished or not line.unfinished:
                         self._store(line)
@@ -262,7 +265,9 @@ class LogReader:
         return list(kept)
 
     def _locate(self, start: Position) -> None:
-        self._read_to, self._taken_to, self._located = copy(start), copy(start), True
+        self._read_to = copy(start)
+        self._taken_to = copy(start)
+        self._located = True
 
     async def _resume(self, *, follow: bool) -> AsyncGenerator[list[LogLine]]:
         """Yield the lines after the last one read. Requests longer tails until one starts before that line."""
@@ -275,8 +280,9 @@ class LogReader:
             async with self._open(options) as log:
                 lines = await anext(log, None)
                 if lines and options.tail and lines[0].time_ns >= start.mark(lines[0]).time_ns:
-                    first_lines += [] if options.since_ns else lines[:1]
-                    continue
+                    if not options.since_ns:
+                        first_lines.append(lines[0])
+                    continue  # this tail starts too late
                 if lines and last.lines and lines[0].time_ns > last.latest_ns:
                     if follow:
                         return  # the next read decides whether lines are missing
@@ -302,7 +308,7 @@ class LogReader:
 def _after(start: Position) -> Callable[[LogLine], bool]:
     """A filter that drops the lines up to `start`. It then keeps all lines, even if the node's clock is set back."""
     skipped = Position()
-    passed: set[bool] = set()
+    passed: set[bool] = set()  # the streams that are past their mark, each by its value of `stderr`
 
     def is_new(line: LogLine) -> bool:
         if line.stderr in passed:

@@ -1,4 +1,4 @@
-"""Opens the output of a run."""
+"""Opens the output of a run: one execution of a job."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -15,11 +15,11 @@ from skep.ports import Clock
 from skep.specs.hidden_values import HiddenValues
 
 LIST_INTERVAL_S = 0.1
-"""The containers of an active run are listed from memory."""
+"""The pause between two listings of an active run's containers. It can be short, since they come from memory."""
 
 
 class RunLogs:
-    """A stream that follows a run waits for its containers, and ends with it."""
+    """Opens the log streams of runs. A stream that follows a run waits for its containers, and ends with it."""
 
     def __init__(self, runs: Runs, connections: LogConnections, clock: Clock) -> None:
         self._runs = runs
@@ -31,7 +31,7 @@ class RunLogs:
         run, parts = await self._runs.containers(workload, name)
         hidden = self._runs.hidden_values(workload)
         replicas = _replicas(run, parts, hidden)
-        if run.started_s and not run.state.is_active and not any(one.container for one in replicas):
+        if run.started_s and not run.state.is_active and not any(replica.container for replica in replicas):
             raise RefusedError(f"the output of run {name} is gone, because Docker no longer has its container")
         log = MergedLog(self._connections, self._clock, options, replicas, positions)
 
@@ -50,8 +50,16 @@ class RunLogs:
 def _replicas(run: Run, parts: Sequence[JobPart], hidden: HiddenValues) -> list[Replica]:
     tasks = [task_replica(run.name, run.cluster, part.task, part.node) for part in parts if part.task]
     containers = [
-        Replica(one.name, run.cluster, one.id, one.state, part.node_name, one.created_s, source=part.engine)
+        Replica(
+            container.name,
+            run.cluster,
+            container.id,
+            container.state,
+            part.node_name,
+            container.created_s,
+            source=part.engine,
+        )
         for part in parts
-        if (one := part.container)
+        if (container := part.container)
     ]
     return [replace(replica, hidden=hidden) for replica in (*tasks, *containers)]

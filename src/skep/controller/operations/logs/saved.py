@@ -22,6 +22,7 @@ class SavedOutput:
         return [*dict.fromkeys(source for source, _ in self.lines)]
 
     def part(self, options: LogOptions) -> "SavedOutput":
+        """The lines that the options' tail and start time select."""
         tail = self.lines if options.tail is None else last_lines(self.lines, options.tail)
         return SavedOutput([(source, line) for source, line in tail if line.time_ns >= options.since_ns], self.warnings)
 

@@ -19,7 +19,7 @@ from skep.ports import Clock
 
 LIST_INTERVAL_S = 1.0
 LIST_TIMEOUT_S = 25.0
-"""A manager that lost its quorum takes up to 20 s to say so."""
+"""The timeout for listing replicas. A manager that lost its quorum takes up to 20 s to say so."""
 
 GATHER_S = 0.05
 """New lines that arrive within this time are sorted and sent together."""
@@ -27,16 +27,16 @@ GATHER_S = 0.05
 UNLISTED_MAX = 100
 """Positions kept for containers that are no longer listed. The containers of a lost engine may return."""
 
+# Limits of the output that is kept of failed canaries: the extra replicas that test a release.
 CANARY_LINES = 20
 CANARY_LINE_LENGTH = 1000
 CANARIES_MAX = 100
-"""Limits of the output that is kept of failed canaries."""
 CANARY_TIMEOUT_S = 3.0
 
 NOT_STARTED = frozenset({"created", "preparing", "ready"})
 
 ListReplicas = Callable[[float], Awaitable[Sequence[Replica]]]
-"""Takes the maximum age of the list, in seconds."""
+"""Lists a stream's replicas. It takes the maximum age of the list, in seconds."""
 
 
 class _Listing:
@@ -51,19 +51,23 @@ class _Listing:
         self._found_s = float("-inf")
 
     async def get(self, age_s: float = 0.0, *, missing_ok: bool) -> Sequence[Replica]:
-        """Raises NotFoundError for an unknown workload, and for an unknown replica unless `missing_ok`."""
+        """Return the replicas, from a list that is at most `age_s` old.
+
+        Raises NotFoundError for an unknown workload, and for an unknown replica unless `missing_ok`.
+        """
         oldest_s = self._clock.monotonic_s() - age_s
         try:
             async with asyncio.timeout(LIST_TIMEOUT_S), self._lock:
                 if self._found_s <= oldest_s:
-                    self._found, self._found_s = await self._replicas.find(self._name), self._clock.monotonic_s()
+                    self._found = await self._replicas.find(self._name)
+                    self._found_s = self._clock.monotonic_s()
                 return self._found
         except TimeoutError as error:
             raise UnavailableError(f"the cluster of {self._name} did not respond in time") from error
         except NotFoundError:
             if not missing_ok:
                 raise
-            await self._replicas.split(self._name)
+            await self._replicas.split(self._name)  # raises if the workload itself is gone
             return ()
 
     async def get_if_deployed(self, age_s: float) -> Sequence[Replica]:
@@ -81,10 +85,13 @@ class SavedLog:
     output: SavedOutput
 
     def is_last_failure(self, replicas: Sequence[Replica]) -> bool:
-        """False if a newer container has failed, or if a later release has replaced all replicas."""
-        newer = [one for one in replicas if one.created_s > self.created_s]
-        has_older = any(one.running and one.created_s <= self.created_s for one in replicas)
-        return has_older and not any(one.failed for one in newer)
+        """Whether this is still the workload's last failure.
+
+        It is not if a newer container has failed, or if a later release has replaced all replicas.
+        """
+        newer = [replica for replica in replicas if replica.created_s > self.created_s]
+        has_older = any(replica.running and replica.created_s <= self.created_s for replica in replicas)
+        return has_older and not any(replica.failed for replica in newer)
 
 
 class WorkloadLogs:
@@ -162,15 +169,15 @@ class WorkloadLogs:
 
 
 def _last_failed(replicas: Sequence[Replica]) -> Sequence[Replica]:
-    return sorted((one for one in replicas if one.failed), key=lambda one: one.created_s)[-1:]
+    return sorted((replica for replica in replicas if replica.failed), key=lambda replica: replica.created_s)[-1:]
 
 
 def _with_logs(replicas: Sequence[Replica]) -> dict[bytes, Replica]:
     """The replicas whose container has started, by cursor key. The logs of a removed node are gone with it."""
     return {
-        cursor_key(one.container): one
-        for one in replicas
-        if one.container and one.state not in NOT_STARTED and (one.task is None or one.node is not None)
+        cursor_key(replica.container): replica
+        for replica in replicas
+        if replica.container and replica.state not in NOT_STARTED and (replica.task is None or replica.node is not None)
     }
 
 
@@ -223,6 +230,7 @@ class MergedLog:
             task.cancel()
 
     async def read(self, timeout_s: float) -> LogBatch | None:
+        """Return the next batch, or None if there is nothing to send within `timeout_s`."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while True:
@@ -260,6 +268,7 @@ class MergedLog:
                 is_failing = True
 
     def _update(self, replicas: Sequence[Replica], in_backlog: bool = False) -> None:
+        """Retire the readers that are done, and start one for each listed container that has more to read."""
         listed = _with_logs(replicas)
         for key, reader in tuple(self._readers.items()):
             reader.update(listed.get(key))
