@@ -1,6 +1,7 @@
 """`skep init`, with a real sshd behind every host name."""
 
 import os
+import signal
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -103,6 +104,16 @@ def test_a_login_over_ipv6_does_not_choose_the_swarms_address(host: SshHost) -> 
     host.on_login("export SSH_CONNECTION='2001:db8::2 50000 2001:db8::1 22'")
     assert "the login used IPv6" in init("prod alias").err
     assert init("prod alias=192.0.2.11").code == 0
+
+
+@pytest.mark.ci
+def test_ctrl_c_restores_the_terminal_if_ssh_misses_it(host: SshHost) -> None:
+    host.add_passphrase()
+    with Terminal([*PROGRAM, "init", "prod", "alias"], os.environ, 200) as terminal:
+        terminal.expect("Enter passphrase")
+        os.kill(*host.clients(), signal.SIGSTOP)
+        terminal.type("\x03")
+        assert (terminal.exit_code(), terminal.is_restored) == (130, True)
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from pathlib import Path
 from skep.cli.errors import CommandError
 from skep.cli.output import Table, say, show_whole
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
+from skep.cli.terminal_echo import TerminalEcho
 from skep.installation.folder import Folder, shown
 from skep.installation.proxy_stack import DNS_ADVICE
 from skep.installation.scaffold import NewHost, Scaffold, login_text
@@ -143,7 +144,11 @@ def _address_doubt(address: str, visit: _Visit, *, is_given: bool) -> str:
 
 def _visit_with_prompts(target: SshTarget) -> _Visit:
     """Log in and let ssh ask its questions. Then check that a login without questions works too."""
-    visit = _visit(target, is_quiet=False)
+    echo = TerminalEcho()
+    try:
+        visit = _visit(target, is_quiet=False)
+    finally:
+        echo.restore()  # Ctrl-C and the login's time limit kill ssh
     if not visit.warning and needs_answer(_visit(target).warning):
         return replace(visit, warning="`skep install` needs a login without questions: use ssh-copy-id or ssh-add")
     return visit
