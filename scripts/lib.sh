@@ -194,13 +194,13 @@ missing_test_packages() {
   has curl || echo curl
   has git || echo git
   has openssl || echo openssl
+  has sshd || echo openssh-server
 }
 
 # For the checks, and for all parts of the tests but the virtual machine.
 missing_dev_packages() {
   missing_test_packages
   has shellcheck || echo shellcheck
-  has sshd || echo openssh-server
   has etcd || echo etcd-server
   has mmdebstrap || echo mmdebstrap
   has vagrant || echo vagrant

@@ -174,9 +174,9 @@ def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
     assert (run.returncode, run.stdout) == (0, "")
 
 
-FOR_TESTS = "need docker.io client iptables iproute2 busybox-static age curl git openssl"
+FOR_TESTS = "need docker.io client iptables iproute2 busybox-static age curl git openssl openssh-server"
 FOR_PARTS = (
-    "shellcheck openssh-server etcd-server "
+    "shellcheck etcd-server "
     "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools pebble pipx npm docker-registry postgresql"
 )
 
