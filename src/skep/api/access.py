@@ -20,8 +20,8 @@ ORIGIN = b"origin"
 FETCH_SITE = b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""
 
-_OWN = (b"none", b"same-origin")
-"""The user typed the address, or the page came from this server."""
+_SAME_ORIGIN_SITES = (b"none", b"same-origin")
+"""The allowed values of Sec-Fetch-Site: the user typed the address, or the page came from this server."""
 
 
 def foreign_page(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https") -> str:
@@ -30,7 +30,8 @@ def foreign_page(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https
     sent = dict(headers)
     site = sent.get(FETCH_SITE)
     origin = sent.get(ORIGIN)
-    if site in _OWN or (site is None and origin in (None, scheme + b"://" + sent.get(b"host", b""))):
+    own_origin = scheme + b"://" + sent.get(b"host", b"")
+    if site in _SAME_ORIGIN_SITES or (site is None and origin in (None, own_origin)):
         return ""
     header = ORIGIN if site is None else FETCH_SITE
     return f"cross-site requests are not allowed: the header {header.decode()} shows that another site sent this one"
@@ -118,7 +119,10 @@ class Role(StrEnum):
 
 
 class Credential(NamedTuple):
-    """The name in a client's certificate, or the epoch of its link to the web page. Other clients have neither."""
+    """The revocable identity of a client: the name in its certificate, or the epoch of its link to the web page.
+
+    Other clients have neither. `revocations.py` explains epochs.
+    """
 
     certificate: str = ""
     link_epoch: int | None = None
@@ -131,7 +135,7 @@ class TlsPeer:
     name: str
     role: Role
 
-    def bounds(self) -> str:
+    def restriction(self) -> str:
         """The role's restriction for the log, independent of the request. Empty for an admin."""
         if self.role is Role.NONE:
             return f"the certificate of {self.name} has no valid role"
@@ -142,9 +146,11 @@ class TlsPeer:
     def denial_reason(self, method: str, path: str) -> str:
         """The reason why this client may not use the route, or an empty string."""
         if self.role is Role.NONE:
-            return f"{self.bounds()}: it needs skep:admin or skep:viewer"
+            return f"{self.restriction()}: it needs skep:admin or skep:viewer"
         if self.role is Role.VIEWER and not is_for_viewers(method, path):
-            return f"{self.bounds()}: {'this route' if method in ('GET', WEBSOCKET) else method} requires skep:admin"
+            return (
+                f"{self.restriction()}: {'this route' if method in ('GET', WEBSOCKET) else method} requires skep:admin"
+            )
         return ""
 
 
@@ -155,6 +161,7 @@ def is_for_viewers(method: str, path: str) -> bool:
 
 @cache
 def _viewer_pattern() -> re.Pattern[str]:
+    """A pattern that matches `METHOD /path` for all VIEWER_ROUTES. A `{parameter}` matches one path segment."""
     return re.compile("|".join("[^/]+".join(map(re.escape, re.split(r"{\w+}", route))) for route in VIEWER_ROUTES))
 
 
@@ -171,7 +178,7 @@ class RoleGuard:
         peer: TlsPeer = scope["state"]["tls_peer"]
         reason = peer.denial_reason(scope["method"] if scope["type"] == "http" else WEBSOCKET, scope["path"])
         if reason and peer.role is Role.VIEWER:
-            scope["state"]["log_refusal"](peer.bounds())
+            scope["state"]["log_refusal"](peer.restriction())
         app = problem_response(403, Problem(reason, "Forbidden")) if reason else self._app
         await app(scope, receive, send)
 
@@ -182,7 +189,7 @@ def tls_peer(certificate: Mapping[str, Any]) -> TlsPeer:
 
 
 def _role(units: list[str]) -> Role:
-    """The most restrictive role wins."""
+    """The role that the subject's organizational units grant. The most restrictive one wins."""
     given = {unit.lower().removeprefix(PREFIX) for unit in units if unit.lower().startswith(PREFIX)}
     if not given <= {Role.ADMIN, Role.VIEWER}:
         return Role.NONE
@@ -190,7 +197,7 @@ def _role(units: list[str]) -> Role:
 
 
 def _name(certificate: Mapping[str, Any]) -> str:
-    """docker-machine's client certificates have only an organization."""
+    """The certificate's first printable name. docker-machine's client certificates have only an organization."""
     names = (
         *_subject(certificate, "commonName"),
         *(value for _, value in certificate.get("subjectAltName", ())),
@@ -202,4 +209,5 @@ def _name(certificate: Mapping[str, Any]) -> str:
 
 
 def _subject(certificate: Mapping[str, Any], field: str) -> Iterator[str]:
+    """The values of one field of the certificate's subject."""
     return (value for part in certificate.get("subject", ()) for name, value in part if name == field)

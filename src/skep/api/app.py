@@ -76,7 +76,7 @@ def create_api(
 
     @app.get("/v1/openapi.json", include_in_schema=False)
     async def document() -> Response:
-        """Replaces FastAPI's own route, which accepts unknown query parameters."""
+        """Serve the OpenAPI document. FastAPI's own route would accept unknown query parameters."""
         return JsonLine(app.openapi())
 
     return app
@@ -149,12 +149,12 @@ async def reject_unknown_query(request: Request) -> None:
     known = {field.alias for field in route.dependant.query_params}
     unknown = [name for name in request.query_params if name not in known]
     if unknown:
-        words = f"unknown query parameter; this path accepts {', '.join(sorted(known)) or 'none'}"
-        raise InvalidError([Fault(words, name or "''") for name in unknown])
+        message = f"unknown query parameter; this path accepts {', '.join(sorted(known)) or 'none'}"
+        raise InvalidError([Fault(message, name or "''") for name in unknown])
 
 
 class _Application(FastAPI):
-    """Answers HEAD wherever it answers GET."""
+    """A FastAPI application that answers HEAD wherever it answers GET."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope.get("method") == "HEAD":

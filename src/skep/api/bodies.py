@@ -34,18 +34,19 @@ class FileBody(Body):
 
 Why = Annotated[str, Field(max_length=WHY_MAX)]
 Mark = Annotated[str, Field(min_length=1, max_length=128)]
+"""The sender's name for one version of a stack's content."""
 # fail_fast: a million invalid files must not produce a million faults.
 Files = Annotated[list[FileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
 KindName = Literal["group", "workload", "stack"]
 
 
-def _whole(given: object) -> object:
-    """JSON Schema counts 5.0 as an integer, so the API must accept it."""
+def _integral_to_int(given: object) -> object:
+    """Convert 5.0 to 5. JSON Schema counts it as an integer, so the API must accept it."""
     return int(given) if isinstance(given, float) and given.is_integer() else given
 
 
-Count = Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_whole)]
-IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
+Count = Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_integral_to_int)]
+IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_integral_to_int)] | None
 """The required generation, or 0 if the object must not exist. A mismatch returns 409 and changes nothing."""
 IfGenerationQuery = Annotated[int | None, Query(ge=0)]
 
@@ -54,7 +55,7 @@ class GenerationBody(Body):
     """The required generation of the object with this key, or 0 if it must not exist."""
 
     key: Annotated[str, Field(max_length=FILE_NAME_MAX)]
-    generation: Annotated[int, Field(ge=0), BeforeValidator(_whole)]
+    generation: Annotated[int, Field(ge=0), BeforeValidator(_integral_to_int)]
 
 
 class ApplyBody(Body):
@@ -110,16 +111,22 @@ class DeleteBody(Body):
 
 
 class LinkBody(Body):
-    """role: the link's permissions. uid: the local user who may use it, besides root and the server's user; null for
-    every user. rotate: first revoke all earlier links."""
+    """A request for a link to the web page.
+
+    role: the link's permissions. uid: the local user who may use it, besides root and the server's user; null for
+    every user. rotate: first revoke all earlier links.
+    """
 
     role: Literal["admin", "viewer"]
-    uid: Annotated[int, Field(ge=0, le=2**32 - 2), BeforeValidator(_whole)] | None = None
+    uid: Annotated[int, Field(ge=0, le=2**32 - 2), BeforeValidator(_integral_to_int)] | None = None
     rotate: bool = False
 
 
 class ScaleBody(Body):
-    """count: the desired number of members. why and ifGeneration work as in apply."""
+    """A request to scale a group or a workload.
+
+    count: the desired number of members. why and ifGeneration work as in apply.
+    """
 
     count: Count
     why: Why = ""
@@ -127,16 +134,22 @@ class ScaleBody(Body):
 
 
 class RollbackBody(Body):
-    """to: the generation to roll back to; defaults to the previous template. why and ifGeneration work as in apply."""
+    """A request to roll an object back.
 
-    to: Annotated[int, Field(ge=1), BeforeValidator(_whole)] | None = None
+    to: the generation to roll back to; defaults to the previous template. why and ifGeneration work as in apply.
+    """
+
+    to: Annotated[int, Field(ge=1), BeforeValidator(_integral_to_int)] | None = None
     why: Why = ""
     if_generation: IfGeneration = None
 
 
 class ActivateBody(Body):
-    """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events. dryRun: only check the
-    request and report the node."""
+    """A request to let a node take replicas again.
+
+    cluster: the node's cluster; defaults to searching all. why: a reason, shown in events. dryRun: only check the
+    request and report the node.
+    """
 
     cluster: ClusterName = ""
     why: Why = ""
@@ -144,9 +157,12 @@ class ActivateBody(Body):
 
 
 class DrainBody(ActivateBody):
-    """cluster: the node's cluster; defaults to searching all. why: a reason, shown with the node and in events.
+    """A request to move all replicas off a node.
+
+    cluster: the node's cluster; defaults to searching all. why: a reason, shown with the node and in events.
     force: drain even if services lose availability. dryRun: only report the effects.
-    moveData: first move the node's pinned volumes. repository: used only for these moves."""
+    moveData: first move the node's pinned volumes. repository: used only for these moves.
+    """
 
     force: bool = False
     move_data: bool = False
@@ -154,15 +170,21 @@ class DrainBody(ActivateBody):
 
 
 class AcceptBody(Body):
-    """swarm: the ID of the new Swarm, or `none` for plain Engines. why: a reason, shown in events."""
+    """A request to accept the Swarm that has replaced a cluster's remembered one.
+
+    swarm: the ID of the new Swarm, or `none` for plain Engines. why: a reason, shown in events.
+    """
 
     swarm: str
     why: Why = ""
 
 
 class RecoverBody(Body):
-    """manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
-    confirmed: run the recovery instead of previewing it. why: a reason, shown in events."""
+    """A request to recover a Swarm that has lost its quorum.
+
+    manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
+    confirmed: run the recovery instead of previewing it. why: a reason, shown in events.
+    """
 
     manager: str = ""
     confirmed: bool = False
@@ -187,31 +209,34 @@ def strict_json(raw: bytes) -> Any:
         raise HTTPException(422, f"a body may have at most {VALUES_MAX} values: send fewer at once")
     try:
         text = raw.decode()
-        value = json.loads(text, object_pairs_hook=_Objects(), parse_constant=_no_constant)
+        value = json.loads(text, object_pairs_hook=_CheckedObjects(), parse_constant=_no_constant)
         if "\\u" in text:
-            json.dumps(value, ensure_ascii=False).encode()
+            json.dumps(value, ensure_ascii=False).encode()  # raises for an unpaired surrogate
     except json.JSONDecodeError:
         raise
     except UnicodeError as error:
-        raise _fault("the body is not UTF-8, or has an unpaired surrogate") from error
+        raise _json_error("the body is not UTF-8, or has an unpaired surrogate") from error
     except RecursionError as error:
-        raise _fault("values are nested too deeply") from error
+        raise _json_error("values are nested too deeply") from error
     except ValueError as error:  # an integer of thousands of digits
-        raise _fault("a number has too many digits") from error
+        raise _json_error("a number has too many digits") from error
     return value
 
 
 def _has_too_many_values(raw: bytes) -> bool:
-    """Each inner value follows a comma or an opening bracket outside of strings. A field has at most four quotes."""
+    """Whether the body has more than VALUES_MAX values, without parsing it.
+
+    Each inner value follows a comma or an opening bracket outside of strings. A field has at most four quotes.
+    """
     unescaped = raw.replace(b"\\\\", b"").replace(b'\\"', b"")
     if unescaped.count(b'"') > 4 * VALUES_MAX:
         return True
-    structure = b"".join(unescaped.split(b'"')[::2])
+    structure = b"".join(unescaped.split(b'"')[::2])  # the text outside of strings
     return sum(map(structure.count, (b",", b"[", b"{"))) > VALUES_MAX
 
 
-class _Objects:
-    """Makes dicts of pairs, and counts them."""
+class _CheckedObjects:
+    """The `object_pairs_hook` for one body. Rejects too many objects, too many fields, and duplicate fields."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -224,19 +249,21 @@ class _Objects:
             raise HTTPException(422, f"an object may have at most {FIELDS_MAX} fields")
         made = dict(pairs)
         if len(made) < len(pairs):
-            raise _fault("a field is written twice")
+            raise _json_error("a field is written twice")
         return made
 
 
 def _no_constant(name: str) -> NoReturn:
-    raise _fault(f"{name} is not a valid JSON number")
+    raise _json_error(f"{name} is not a valid JSON number")
 
 
-def _fault(message: str) -> json.JSONDecodeError:
+def _json_error(message: str) -> json.JSONDecodeError:
     return json.JSONDecodeError(message, "", 0)
 
 
 class _StrictRequest(Request):
+    """A request whose body is parsed with `strict_json`."""
+
     async def json(self) -> Any:
         return strict_json(await self.body())
 
@@ -262,7 +289,7 @@ class StrictRoute(APIRoute):
 
 
 def _is_json(content_type: str) -> bool:
-    """Matches FastAPI's own check. FastAPI leaves other bodies unparsed."""
+    """Whether a Content-Type is JSON, by the same rule as FastAPI's. FastAPI leaves other bodies unparsed."""
     message = Message()
     message["content-type"] = content_type
     kind, _, name = message.get_content_type().partition("/")
@@ -270,6 +297,9 @@ def _is_json(content_type: str) -> bool:
 
 
 def check_orphan(orphan: bool, *, cascade: bool, dissolve: bool) -> None:
-    """A deletion with `orphan` only frees its objects (semantics.md W23), so it can take nothing else with it."""
+    """Raise InvalidError if `orphan` is combined with `cascade` or `dissolve`.
+
+    A deletion with `orphan` only frees its objects (semantics.md W23), so it can take nothing else with it.
+    """
     if orphan and (cascade or dissolve):
         raise InvalidError([Fault(f"cannot be combined with {'cascade' if cascade else 'dissolve'}", "orphan")])

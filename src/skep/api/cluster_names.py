@@ -1,4 +1,8 @@
-"""Lets a request use the second name of a Swarm. Behind the routes, only the first name exists."""
+"""Lets a request name a Swarm by its alias.
+
+One Swarm can be known under two names: a group's, and one from the settings (`controller/clusters/identities.py`).
+Requests may use the second name. Behind the routes, only the first name exists.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
@@ -7,11 +11,16 @@ from typing import Annotated
 from pydantic import AfterValidator
 
 _SECOND_NAMES = ContextVar[Mapping[str, str]]("second names")
-"""FastAPI passes no context to validators. Tasks inherit the value, so it must not refer to a control plane."""
+"""The first name for each second name.
+
+FastAPI passes no context to validators. Tasks inherit the value, so it must not refer to a control plane.
+"""
 
 
 def _first_name(name: str) -> str:
-    return name and _SECOND_NAMES.get().get(name, name)
+    if not name:
+        return name
+    return _SECOND_NAMES.get().get(name, name)
 
 
 ClusterName = Annotated[str, AfterValidator(_first_name)]

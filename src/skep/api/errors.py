@@ -66,7 +66,7 @@ def install(app: FastAPI) -> None:
 
 
 class Incidents:
-    """Converts unexpected exceptions to a 500 with an incident ID. The traceback goes only to the log."""
+    """Middleware that converts unexpected exceptions to a 500 with an incident ID. Only the log gets the traceback."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -84,12 +84,13 @@ class Incidents:
         except ClientDisconnect:  # there is no client to respond to
             return
         except Exception as error:  # last resort: log the traceback, never send it
-            answer = problem_response(500, _incident(error, scope.get("path", "")))
+            response = problem_response(500, _incident(error, scope.get("path", "")))
             if not started:
-                await answer(scope, receive, send)
+                await response(scope, receive, send)
 
 
 def _incident(error: Exception, path: str) -> Problem:
+    """Log an unexpected error under a new incident ID, and return the Problem that names this ID."""
     incident = secrets.token_hex(4)
     log.error("request failed", incident=incident, path=path, exc_info=error)
     text = f"internal error (incident {incident}): this is a bug in skep; search the server log for this ID"
@@ -119,10 +120,11 @@ def _bounded(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
 
 async def _on_bad_request(request: Request, error: Exception) -> Response:
     assert isinstance(error, RequestValidationError)
-    return await _on_skep_error(request, InvalidError([_fault(one) for one in error.errors()]))
+    return await _on_skep_error(request, InvalidError([_fault(details) for details in error.errors()]))
 
 
 def _fault(found: dict[str, Any]) -> Fault:
+    """Convert one of pydantic's validation errors."""
     if found["type"] == "json_invalid":
         return Fault(f"this is not JSON: {found['ctx']['error']}")
     return Fault(error_message(cast("ErrorDetails", found)), ".".join(str(part) for part in found["loc"][1:]))
@@ -150,7 +152,9 @@ def _methods(request: Request) -> str:
     paths: dict[str, dict[str, Any]] = request.app.openapi()["paths"]
     found = (known for path, known in paths.items() if compile_path(path)[0].match(request.url.path))
     methods = {method.upper() for method in next(found, {})}
-    return ", ".join(sorted(methods | {"HEAD"} if "GET" in methods else methods))
+    if "GET" in methods:
+        methods.add("HEAD")
+    return ", ".join(sorted(methods))
 
 
 def unauthorized(message: str) -> Response:
@@ -162,7 +166,7 @@ def unauthorized(message: str) -> Response:
 
 Responses = dict[int | str, dict[str, Any]]
 
-_WORDS = {
+_DESCRIPTIONS = {
     400: "Malformed HTTP request",
     401: "On the port of the web page: the key is missing, invalid or for another user",
     403: "The request comes from a web page, names another host, or is not allowed for the certificate's role",
@@ -187,7 +191,7 @@ _SCHEMAS = "#/components/schemas/"
 def problems(*statuses: int) -> Responses:
     """OpenAPI entries for these error statuses. With a model, FastAPI would build a serialiser per route and status."""
     content = {"application/json": {"schema": {"$ref": f"{_SCHEMAS}Problem"}}}
-    return {status: {"content": content, "description": _WORDS[status]} for status in sorted(statuses)}
+    return {status: {"content": content, "description": _DESCRIPTIONS[status]} for status in sorted(statuses)}
 
 
 def problem_schemas() -> dict[str, Any]:

@@ -1,4 +1,11 @@
-"""The API of a server that shares its store. It serves each request itself, or forwards it to the leader."""
+"""The API of a server that shares its store. It serves each request itself, or forwards it to the leader.
+
+The leader is the server that holds the lease in the store. It serves every request. A follower serves the
+paths that concern itself or need only the store, and forwards the others. If it reaches no leader in time,
+a change fails with 503, and a read gets *stale* data, with their age in the header `skep-stale`.
+
+A change that may have reached a leader is never sent again. The client is told that its outcome is unknown.
+"""
 
 import asyncio
 import re
@@ -32,7 +39,10 @@ from skep.model.leadership import LeaderView
 from skep.system.logs import log
 
 LEADER = b"skep-leader"
+"""The response header with the leader's name."""
+
 STALE = b"skep-stale"
+"""The response header with the age of stale data, in seconds."""
 
 NO_LEADER = "NoLeader"
 """The reason of a request that has reached no leader. A client may send it to another server."""
@@ -68,7 +78,10 @@ class Waits:
 
 
 class Gateway:
-    """An ASGI application for all listeners. The peer listener sets `is_forwarded` and `accepts_stale` in the state."""
+    """The ASGI application behind all listeners, which decides where each request is served.
+
+    The peer listener sets `is_forwarded` and `accepts_stale` in the scope's state.
+    """
 
     def __init__(
         self,
@@ -101,6 +114,7 @@ class Gateway:
         await self._watch.close()
 
     async def _send_with_leader(self, send: Send, message: Message) -> None:
+        """Send a message, and add the leader's name to the headers of a response that lacks it."""
         if message["type"] in ("http.response.start", "websocket.accept"):
             headers = list(message.get("headers", ()))
             leader = self._leadership.view().leader
@@ -111,6 +125,7 @@ class Gateway:
     # --- Serving here
 
     def _api(self) -> ASGIApp:
+        """The application of the current control plane. It is built again whenever the plane is a new one."""
         plane = self._leadership.plane()
         if self._built is None or self._built[0] is not plane:
             _forget_routes()
@@ -118,13 +133,16 @@ class Gateway:
         return self._built[1]
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, limit_s: float | None = None) -> None:
-        """Streams, long polls and terminals end when the leader changes, or after `limit_s`."""
+        """Serve a request on this server.
+
+        Streams, long polls and terminals end when the leader changes, or after `limit_s`.
+        """
         state = scope["state"]
         stop = asyncio.Event()
         changed = self._watch.next_change()
 
         async def end() -> None:
-            await _first(state["stop"], changed, timeout_s=limit_s)
+            await _wait_for_any(state["stop"], changed, timeout_s=limit_s)
             stop.set()
             if scope["type"] == "websocket":
                 state["close_websocket"]()
@@ -136,7 +154,10 @@ class Gateway:
             ending.cancel()
 
     async def _serve_stale(self, call: Call) -> None:
-        """While a leader exists but is unreachable, no change of leader would end a stream. It gets a time limit."""
+        """Serve a read from this server's old data, and put their age into a header.
+
+        While a leader exists but is unreachable, no change of leader would end a stream. It gets a time limit.
+        """
         view = self._leadership.view()
         age_s = self._watch.data_age_s()
         if age_s is None:
@@ -153,17 +174,21 @@ class Gateway:
     # --- Following
 
     async def _read_and_route(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """The body is read first, because it may have to go to one server after another."""
+        """Handle a request as a follower.
+
+        The body is read first, because it may have to go to one server after another.
+        """
         if scope["type"] == "websocket":
             await self._route(Call(scope, receive, send, b"", scope["state"]["closed"]))
             return
         try:
             body = await Request(scope, receive).body()
         except HTTPException as error:
-            await (await on_http_error(Request(scope), error))(scope, receive, send)
+            response = await on_http_error(Request(scope), error)
+            await response(scope, receive, send)
             return
         unread: list[Message] = [{"type": "http.request", "body": body}]
-        gone = asyncio.ensure_future(receive())
+        gone = asyncio.ensure_future(receive())  # after the body, the only message is the disconnect
 
         async def replay() -> Message:
             return unread.pop() if unread else await asyncio.shield(gone)
@@ -174,6 +199,7 @@ class Gateway:
             gone.cancel()
 
     async def _route(self, call: Call) -> None:
+        """Serve a call here, forward it, or tell the server that has forwarded it that this one does not lead."""
         state = call.scope["state"]
         if self._watch.is_leading() or await self._is_in_store(call):
             await self._serve(call.scope, call.receive, call.send)
@@ -196,12 +222,16 @@ class Gateway:
         return False
 
     async def _reach_leader(self, call: Call) -> None:
-        """Wait for a leader. An expired holder is tried too: only this server may have lost the store."""
+        """Forward a call until a leader answers, this server leads, or the wait is over.
+
+        A holder whose lease has expired is tried too: only this server may have lost the store.
+        """
         left_s = self._waits.read_s if call.is_read else self._waits.change_s
         while not self._watch.is_leading():
             began_s = time.monotonic()
             is_lost = self._watch.is_store_lost()
-            attempt = await self._forward(call, self._waits.probe_s if is_lost else max(left_s, self._waits.probe_s))
+            connect_s = self._waits.probe_s if is_lost else max(left_s, self._waits.probe_s)
+            attempt = await self._forward(call, connect_s)
             if call.gone.done() or (attempt and attempt.is_answered):
                 return
             if attempt and attempt.may_have_arrived:
@@ -222,7 +252,10 @@ class Gateway:
         await self._serve(call.scope, call.receive, call.send)
 
     async def _give_up(self, call: Call, attempt: Attempt | None) -> None:
-        """A read gets the last observations of the former leader, or else this server's copy of the store."""
+        """Respond to a call that has reached no leader.
+
+        A change fails. A read gets the last observations of the former leader, or else this server's copy of the store.
+        """
         view = self._leadership.view()
         reason = _no_leader(view)
         if attempt and view.leader and not self._watch.is_store_lost():
@@ -258,7 +291,7 @@ class Gateway:
             running.cancel()
             await asyncio.wait([running])
         if not running.cancelled():
-            running.result()
+            running.result()  # raises an unexpected error of the attempt
             if not changed.is_set():
                 self._watch.note_contact(is_reached=attempt.is_answered or attempt.is_starting)
         await attempt.finish()
@@ -269,17 +302,17 @@ class Gateway:
         probe_s = self._waits.probe_s
         earliest_s = time.monotonic() + probe_s
         while not attempt.may_have_arrived:
-            if await _first(*ends, timeout_s=RETRY_S):
+            if await _wait_for_any(*ends, timeout_s=RETRY_S):
                 return
             if attempt.is_answered or not attempt.may_have_arrived:
                 self._watch.note_contact(is_reached=attempt.is_answered)
             if not attempt.may_have_arrived and time.monotonic() >= earliest_s and self._expects_no_hand_over():
                 return
-        while not await _first(*ends, timeout_s=probe_s):
+        while not await _wait_for_any(*ends, timeout_s=probe_s):
             if self._expects_no_hand_over():
                 probing = asyncio.create_task(self._is_unreachable(attempt.address))
                 try:
-                    await _first(*ends, probing)
+                    await _wait_for_any(*ends, probing)
                     if not probing.done() or probing.result():
                         return
                 finally:
@@ -303,6 +336,7 @@ _OUTCOME_UNKNOWN = (
 
 
 def _no_leader(view: LeaderView) -> str:
+    """The message for a client that explains why this server has no leader."""
     if view.store_error:
         return f"server {view.server} has no leader, because it cannot use the store {view.store}: {view.store_error}"
     return f"server {view.server} has no leader yet; run `skep leader` for details, and try again in a moment"
@@ -322,7 +356,7 @@ async def _refuse(call: Call, reason: str, code: str = "Unavailable") -> None:
             await socket.close()
 
 
-async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float | None = None) -> bool:
+async def _wait_for_any(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float | None = None) -> bool:
     """Wait until one of the events is set, or one of the futures is done. Returns False after the timeout."""
     waits = [asyncio.create_task(end.wait()) for end in ends if isinstance(end, asyncio.Event)]
     try:
@@ -335,7 +369,10 @@ async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float 
 
 
 def _forget_routes() -> None:
-    """FastAPI caches the last 4,096 route functions, and each of them keeps its control plane in memory."""
+    """Clear FastAPI's caches.
+
+    FastAPI caches the last 4,096 route functions, and each of them keeps its control plane in memory.
+    """
     for value in vars(models).values():
         if hasattr(value, "cache_clear"):
             value.cache_clear()

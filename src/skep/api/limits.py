@@ -12,13 +12,17 @@ from skep.api.errors import may_carry_stack, on_http_error
 
 
 class Client(NamedTuple):
-    """A name, as in events, with its role. A viewer takes nothing from the share of an admin of the same name."""
+    """The unit that limits are counted for: a client's name, as in events, with its role.
+
+    A viewer takes nothing from the share of an admin of the same name.
+    """
 
     name: str
     may_change: bool
 
     @classmethod
     def of(cls, state: Mapping[str, Any]) -> "Client":
+        """The client of a request, from the scope's state."""
         return cls(state.get("peer", ""), state.get("may_change") is True)
 
 
@@ -34,13 +38,16 @@ CONNECTIONS_MAX = 512
 def connection_fault(client: Client, others: Sequence[Client]) -> str:
     """Why a port has no room for a connection of this client, or an empty string. `others` has an entry for each open
     connection."""
+    viewers = 0 if client.may_change else sum(not other.may_change for other in others)
     limits = (
         (f"{client.name} has", others.count(client), CLIENT_CONNECTIONS_MAX),
-        ("viewers have", 0 if client.may_change else sum(not one.may_change for one in others), VIEWER_CONNECTIONS_MAX),
+        ("viewers have", viewers, VIEWER_CONNECTIONS_MAX),
         ("clients have", len(others), CONNECTIONS_MAX),
     )
-    reached = (f"{who} {limit} open connections" for who, count, limit in limits if count >= limit)
-    return next((f"{text} to this port, which is the limit: close a stream or a terminal" for text in reached), "")
+    for who, count, limit in limits:
+        if count >= limit:
+            return f"{who} {limit} open connections to this port, which is the limit: close a stream or a terminal"
+    return ""
 
 
 # --- Bodies
@@ -59,12 +66,15 @@ HELD_BYTES_MAX = 3 * CLIENT_BYTES_MAX
 
 
 class BodyLimit:
-    """Returns 413 for a body above its limit, and 503 if there is no room for it. A body with a Content-Length is
-    checked before the route runs. Starlette's own limit would respond in plain text."""
+    """Middleware that limits the size of each request body, and of all bodies in memory together.
+
+    Returns 413 for a body above its limit, and 503 if there is no room for it. A body with a Content-Length is
+    checked before the route runs. Starlette's own limit would respond in plain text.
+    """
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
-        self._held = Counter[Client]()
+        self._held = Counter[Client]()  # the body bytes of each client's running requests
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope.get("method") in ("GET", "HEAD"):
@@ -73,8 +83,9 @@ class BodyLimit:
         client = Client.of(scope.get("state", {}))
         held = _content_length(scope)
         received = 0
-        if status := self._refusal(scope, client, held, held):
-            await (await on_http_error(Request(scope), HTTPException(status)))(scope, receive, send)
+        if status := self._error_status(scope, client, held, held):
+            response = await on_http_error(Request(scope), HTTPException(status))
+            await response(scope, receive, send)
             return
 
         async def receive_some() -> Message:
@@ -82,7 +93,7 @@ class BodyLimit:
             message = await receive()
             received += len(message.get("body", b""))
             if received > held:
-                if status := self._refusal(scope, client, received, received - held):
+                if status := self._error_status(scope, client, received, received - held):
                     raise HTTPException(status)
                 self._held[client] += received - held
                 held = received
@@ -94,12 +105,13 @@ class BodyLimit:
         finally:
             self._held -= Counter({client: held})
 
-    def _refusal(self, scope: Scope, client: Client, size: int, added: int) -> int | None:
+    def _error_status(self, scope: Scope, client: Client, size: int, added: int) -> int | None:
         """The status for a body that grows to `size` by `added` bytes, or None if it may."""
         if size > (STACK_BYTES_MAX if may_carry_stack(scope) else BODY_BYTES_MAX):
             return 413
         is_full = self._held.total() + added > HELD_BYTES_MAX and not scope.get("state", {}).get("on_unix_socket")
-        return 503 if added and (is_full or self._held[client] + added > CLIENT_BYTES_MAX) else None
+        is_above_share = self._held[client] + added > CLIENT_BYTES_MAX
+        return 503 if added and (is_full or is_above_share) else None
 
 
 def _without_body(receive: Receive) -> Receive:

@@ -9,7 +9,7 @@ from skep.api.schemas import answer
 from skep.model.spec import Kind
 from skep.model.views import KeyView, Listed
 
-MADE_AT_ONCE = 50
+SERIALISED_AT_ONCE = 50
 """Views that are serialised before yielding to the event loop: a few milliseconds of work."""
 
 _AGE = b',"observedAgeSeconds":'
@@ -20,6 +20,7 @@ class Texts:
 
     def __init__(self, make: Callable[[KeyView], bytes]) -> None:
         self._make = make
+        # By `id(view)`. An entry holds its view, so that no other object can get the same ID.
         self._known: dict[int, tuple[KeyView, bytes]] = {}
 
     async def of(self, views: Iterable[KeyView]) -> list[bytes]:
@@ -32,7 +33,7 @@ class Texts:
             if known is None:
                 known = (view, self._make(view))
                 made += 1
-                if made % MADE_AT_ONCE == 0:
+                if made % SERIALISED_AT_ONCE == 0:
                     await asyncio.sleep(0)
             now[id(view)] = known
         self._known = now
@@ -43,13 +44,14 @@ class Listing:
     """The lists of groups or workloads, for the routes that show all of them."""
 
     def __init__(self) -> None:
-        self._workloads = Texts(_open_text)
+        self._workloads = Texts(_unclosed_json)
 
     async def parts(self, kind: Kind, listed: Listed) -> list[bytes]:
         """A JSON array in pieces, for the caller to join once: 10,000 workloads take 3 MB. Only workloads are cached,
         because groups are few and their views always change."""
-        kept = kind is Kind.WORKLOAD
-        texts = await self._workloads.of(listed.views) if kept else list(map(_open_text, listed.views))
+        is_cached = kind is Kind.WORKLOAD
+        texts = await self._workloads.of(listed.views) if is_cached else list(map(_unclosed_json, listed.views))
+        # The opening bracket, and then two parts for each view: its text, and its age with the closing brace.
         parts = [b"["] * (2 * len(texts) + 1)
         parts[1::2] = texts
         parts[2::2] = [b"%.3f}," % age_s for age_s in listed.ages_s]
@@ -63,7 +65,7 @@ def only(kind: Kind, listed: Listed) -> Listed:
     return Listed(list(compress(listed.views, chosen)), list(compress(listed.ages_s, chosen)))
 
 
-def _open_text(view: KeyView) -> bytes:
+def _unclosed_json(view: KeyView) -> bytes:
     """An unfinished JSON object. The caller appends the age of the observation and the closing brace."""
     shown = answer(KeyView).model_validate(view).model_dump_json(by_alias=True, exclude={"observed_age_s"})
     return shown.encode().removesuffix(b"}") + _AGE

@@ -1,4 +1,4 @@
-"""What a route can ask about its request: who sent it, and when the server stops."""
+"""Helpers for routes: the client's identity and role, and waits that end when the server stops."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -23,11 +23,11 @@ def may_change(request: Request) -> bool:
 async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:
     """The result of `work`, or None as soon as the server stops. Waiting clients must not delay the shutdown."""
     stop: asyncio.Event = request.state.stop
-    asked = asyncio.ensure_future(work)
+    working = asyncio.ensure_future(work)
     stopped = asyncio.ensure_future(stop.wait())
     try:
-        await asyncio.wait((asked, stopped), return_when=asyncio.FIRST_COMPLETED)
-        return await asked if asked.done() else None
+        await asyncio.wait((working, stopped), return_when=asyncio.FIRST_COMPLETED)
+        return await working if working.done() else None
     finally:
-        asked.cancel()
+        working.cancel()
         stopped.cancel()

@@ -1,4 +1,8 @@
-"""Revoked certificates and links to the web page. They are kept in the store, so they count on every server."""
+"""Revoked certificates and links to the web page. They are kept in the store, so they count on every server.
+
+Certificates are revoked by name. Links are revoked all at once: each carries the *epoch* in which it was made,
+a number in the store that grows with each revocation.
+"""
 
 import asyncio
 import time
@@ -27,7 +31,10 @@ REVOKED_LINK = ask_for_link("the key is invalid or was revoked")
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """All certificates of this name are refused, whenever they were issued. `who` revoked them, at this Unix time."""
+    """A revoked name.
+
+    All certificates of this name are refused, whenever they were issued. `who` revoked them, at this Unix time.
+    """
 
     name: str
     who: str
@@ -35,13 +42,17 @@ class Revocation:
 
 
 class Revocations:
-    """Writes need no term, so a follower can revoke links. All methods raise UnavailableError without a store."""
+    """Reads and writes the revocations in the store. All methods raise UnavailableError without a store.
+
+    Writes are not tied to a term of leadership, so a follower can revoke links.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     async def certificates(self) -> list[Revocation]:
-        return [msgspec.json.decode(one.value, type=Revocation) for one in await self._store.list(CERTIFICATES_PATH)]
+        entries = await self._store.list(CERTIFICATES_PATH)
+        return [msgspec.json.decode(entry.value, type=Revocation) for entry in entries]
 
     async def of_certificate(self, name: str) -> Revocation | None:
         stored = await self._store.get(_path(name))
@@ -53,7 +64,7 @@ class Revocations:
         return revocation
 
     async def undo(self, name: str) -> Revocation:
-        """Returns the revocation that has ended. Raises NotFoundError if there is none."""
+        """Accept a name again, and return the revocation that has ended. Raises NotFoundError if there is none."""
         if (revocation := await self.of_certificate(name)) is None:
             raise NotFoundError(f"the certificates of {name} are not revoked: see `skep certs revoked`")
         await self._store.delete(_path(name))
@@ -65,7 +76,10 @@ class Revocations:
         return int(stored.value) if stored else 0
 
     async def revoke_links(self) -> None:
-        """The epoch follows the clock, so that it also passes the epochs that a restored store has forgotten."""
+        """Revoke all existing links, by starting a new epoch.
+
+        The epoch follows the clock, so that it also passes the epochs that a restored store has forgotten.
+        """
         await self._store.put(LINKS_PATH, b"%d" % max(await self.link_epoch() + 1, time.time()))
 
 
@@ -96,20 +110,26 @@ class RevocationGuard:
                 watching.cancel()
 
     async def _watch(self, scope: Scope) -> None:
+        """Abort the connection as soon as its credential is revoked."""
         await asyncio.sleep(CHECK_S)
         while not await self._rejection(scope):  # noqa: ASYNC110 - a store has no notifications
             await asyncio.sleep(CHECK_S)
         scope["state"]["abort"]()
 
     async def _rejection(self, scope: Scope) -> Response | None:
-        """A server that has never read its store has no data to show, and must still explain that to a reader."""
+        """The response for a revoked credential, or None if the request may run.
+
+        If the store is unavailable, reads may run and changes may not. A server that has never read its store has no
+        data to show, and must still explain that to a reader.
+        """
         state = scope["state"]
         name, epoch = state["credential"]
         try:
             if epoch is not None and epoch < await self._revocations.link_epoch():
                 return unauthorized(REVOKED_LINK)
             if name and await self._revocations.of_certificate(name):
-                state["log_refusal"](reason := f"the certificates of {name} are revoked")
+                reason = f"the certificates of {name} are revoked"
+                state["log_refusal"](reason)
                 problem = Problem(f"{reason}: ask for a certificate with another name", "Forbidden")
                 return problem_response(403, problem, {"connection": "close"})
         except UnavailableError as error:

@@ -17,7 +17,7 @@ from pydantic.alias_generators import to_camel
 
 
 def json_name(name: str) -> str:
-    """`observed_age_s` is `observedAgeSeconds`."""
+    """The JSON name of a field: `observed_age_s` becomes `observedAgeSeconds`."""
     return to_camel(name.removesuffix("_s") + "_seconds" if name.endswith("_s") else name)
 
 
@@ -29,8 +29,8 @@ class Body(BaseModel):
     )
 
 
-class _Answer(Body):
-    """Many response schemas only describe a route, so each is built on first use."""
+class _ResponseBody(Body):
+    """Base class of response schemas. Many only describe a route, so each is built on first use."""
 
     model_config = ConfigDict(defer_build=True)
 
@@ -40,7 +40,7 @@ def answer(view: type) -> type[BaseModel]:
     """The response schema for a dataclass. All fields are required."""
     hints = get_type_hints(view)
     definitions: dict[str, Any] = {field.name: (_body_type(hints[field.name]), ...) for field in fields(view)}
-    return create_model(view.__name__, __base__=_Answer, __doc__=view.__doc__, **definitions)
+    return create_model(view.__name__, __base__=_ResponseBody, __doc__=view.__doc__, **definitions)
 
 
 def answers(view: type) -> GenericAlias:
@@ -76,9 +76,11 @@ async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
             await asyncio.sleep(0)
         objects = [dict(zip(keys, values(item), strict=True)) for item in items[at : at + ENCODED_AT_ONCE]]
         for key, schema in nested:
-            for one in (one for one in objects if one[key] is not None):
-                one[key] = schema.model_validate(one[key]).model_dump(mode="json", by_alias=True)
-        yield (b"," if at else b"[") + msgspec.json.encode(objects)[1:-1]
+            for row in objects:
+                if row[key] is not None:
+                    row[key] = schema.model_validate(row[key]).model_dump(mode="json", by_alias=True)
+        separator = b"," if at else b"["
+        yield separator + msgspec.json.encode(objects)[1:-1]  # without the batch's own brackets
     yield b"]"
 
 

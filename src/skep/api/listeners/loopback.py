@@ -18,7 +18,7 @@ _HOSTS = ("127.0.0.1", "localhost", "[::1]")
 
 
 class LoopbackProtocol(LimitedProtocol):
-    """The client may be any local user, so `peer` is `127.0.0.1 (insecure HTTP)`."""
+    """A connection to the plain port. The client may be any local user, so `peer` is `127.0.0.1 (insecure HTTP)`."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -29,20 +29,20 @@ class LoopbackProtocol(LimitedProtocol):
 class LoopbackServer:
     """Serves the application on a loopback address. `port` is 0 until the server listens."""
 
-    def __init__(self, address: str, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
-        self._host, self._wanted = loopback_address(address)
+    def __init__(self, address: str, app: ASGIApp, timeouts: ServerTimeouts | None = None) -> None:
+        self._host, self._requested_port = loopback_address(address)
         self._app = app
-        self._patience = patience or ServerTimeouts()
+        self._timeouts = timeouts or ServerTimeouts()
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`. Raises UnavailableError if the address is in use."""
-        with listen_tcp(self._host, self._wanted, FLAG) as listener:
+        with listen_tcp(self._host, self._requested_port, FLAG) as listener:
             self.port = listener.getsockname()[1]
             shown = f"[{self._host}]" if ":" in self._host else self._host
             log.warning("serving insecure HTTP: every local user has access", address=f"{shown}:{self.port}")
             guard = PageGuard(self._app, (*_HOSTS, shown), self.port)
-            await serve_on(listener, guard, LoopbackProtocol, self._patience, stop)
+            await serve_on(listener, guard, LoopbackProtocol, self._timeouts, stop)
 
 
 class PageGuard:
@@ -55,9 +55,9 @@ class PageGuard:
             self._hosts |= {host.encode() for host in hosts}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        words = self.denial_reason(scope["headers"])
-        asked = problem_response(403, Problem(words, "Forbidden")) if words else self._app
-        await asked(scope, receive, send)
+        reason = self.denial_reason(scope["headers"])
+        app = problem_response(403, Problem(reason, "Forbidden")) if reason else self._app
+        await app(scope, receive, send)
 
     def denial_reason(self, headers: Sequence[tuple[bytes, bytes]]) -> str:
         """The reason to reject a request, or an empty string."""

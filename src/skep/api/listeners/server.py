@@ -27,14 +27,14 @@ from skep.model.errors import UnavailableError
 
 def listen_tcp(host: str, port: int, flag: str) -> socket.socket:
     """Listen on a TCP address; an empty host means all interfaces. Raises UnavailableError if it is in use."""
-    both = not host and socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if both or ":" in host else socket.AF_INET
+    is_dual_stack = not host and socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if is_dual_stack or ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         # Connections inherit this. Without it, a response in two parts waits 40 ms for a delayed ACK.
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if both:
+        if is_dual_stack:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         listener.bind((host, port))
         listener.listen(BACKLOG)
@@ -46,7 +46,7 @@ def listen_tcp(host: str, port: int, flag: str) -> socket.socket:
 
 
 def shown_address(host: str, port: int) -> str:
-    """`10.0.0.1:2476` or `[::1]:2476`. An IPv4-mapped address is shown as IPv4."""
+    """An address for messages, such as `10.0.0.1:2476` or `[::1]:2476`. An IPv4-mapped address is shown as IPv4."""
     plain = host.removeprefix("::ffff:") if "." in host else host
     return f"[{plain}]:{port}" if ":" in plain else f"{plain}:{port}"
 
@@ -75,7 +75,7 @@ class ServerTimeouts:
 class ServerConfig(uvicorn.Config):
     """uvicorn's settings, with skep's timeouts."""
 
-    patience = ServerTimeouts()
+    timeouts = ServerTimeouts()
 
 
 HEAD_BYTES_MAX = 64 * 1024
@@ -84,7 +84,7 @@ HEAD_BYTES_MAX = 64 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
 """One WebSocket message."""
 
-FRAMING = 8
+FRAMING_DIVISOR = 8
 """Chunk headers may add up to an eighth of the body's size."""
 
 PIPELINE_MAX = 64
@@ -104,9 +104,9 @@ class LimitedProtocol(HttpToolsProtocol):
         super().__init__(*args, **options)
         self._deadline: asyncio.TimerHandle | None = None
         self._stuck: asyncio.TimerHandle | None = None
-        self._body_bytes = 0
-        self._earlier_bytes = 0
-        self._other_bytes = 0
+        self._body_bytes = 0  # of all requests on this connection
+        self._earlier_body_bytes = 0  # the part of those that came before the current request
+        self._non_body_bytes = 0  # of the current request: headers, chunk sizes and trailers
         self._in_body = False
         self._close_websocket: Callable[[], None] | None = None
 
@@ -121,16 +121,18 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def data_received(self, data: bytes) -> None:
         if self.cycle is None or self.cycle.response_complete:
-            self._start_clock(again=False)
+            self._start_clock(restart=False)
         body_bytes = self._body_bytes
         super().data_received(data)
-        self._other_bytes += len(data) - (self._body_bytes - body_bytes)
-        if self._other_bytes > HEAD_BYTES_MAX + len(data) + (self._body_bytes - self._earlier_bytes) // FRAMING:
+        self._non_body_bytes += len(data) - (self._body_bytes - body_bytes)
+        framing_bytes = (self._body_bytes - self._earlier_body_bytes) // FRAMING_DIVISOR
+        if self._non_body_bytes > HEAD_BYTES_MAX + len(data) + framing_bytes:
             self._refuse(431, Problem("the headers are larger than 64 KiB", "TooLarge"))
 
     def on_message_begin(self) -> None:
         super().on_message_begin()
-        self._other_bytes, self._earlier_bytes = 0, self._body_bytes
+        self._non_body_bytes = 0
+        self._earlier_body_bytes = self._body_bytes
         self._start_clock()
 
     def on_headers_complete(self) -> None:
@@ -171,7 +173,10 @@ class LimitedProtocol(HttpToolsProtocol):
         super().handle_websocket_upgrade()
 
     def shutdown(self) -> None:
-        (self._close_websocket or super().shutdown)()
+        if self._close_websocket:
+            self._close_websocket()
+        else:
+            super().shutdown()
 
     def abort(self) -> None:
         """Close the connection now, even in the middle of a request."""
@@ -183,8 +188,10 @@ class LimitedProtocol(HttpToolsProtocol):
         self._refuse(400, Problem("the request is not valid HTTP/1.1", "Invalid"))
 
     def pause_writing(self) -> None:
+        """Start the timer that cuts off a client that reads nothing."""
         super().pause_writing()
-        self._stuck = self._stuck or self.loop.call_later(self.config.patience.stuck_s, cut_off, self.transport)
+        if self._stuck is None:
+            self._stuck = self.loop.call_later(self.config.timeouts.stuck_s, cut_off, self.transport)
 
     def resume_writing(self) -> None:
         super().resume_writing()
@@ -192,11 +199,12 @@ class LimitedProtocol(HttpToolsProtocol):
             self._stuck.cancel()
             self._stuck = None
 
-    def _start_clock(self, *, again: bool = True) -> None:
-        if again:
+    def _start_clock(self, *, restart: bool = True) -> None:
+        """Start the timeout for receiving a request. Without `restart`, a running one keeps its deadline."""
+        if restart:
             self._stop_clock()
         if self._deadline is None:
-            self._deadline = self.loop.call_later(self.config.patience.request_s, self._on_timeout)
+            self._deadline = self.loop.call_later(self.config.timeouts.request_s, self._on_timeout)
 
     def _stop_clock(self) -> None:
         if self._deadline is not None:
@@ -205,19 +213,19 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def _on_timeout(self) -> None:
         self._deadline = None
-        self._refuse(408, Problem(f"the request timed out after {self.config.patience.request_s:g} s", "TooSlow"))
+        self._refuse(408, Problem(f"the request timed out after {self.config.timeouts.request_s:g} s", "TooSlow"))
 
     def _refuse(self, status: int, problem: Problem) -> None:
         """Send the error unless another response has started, then close the connection."""
         if self.transport.is_closing():
             return
-        if not self._answered():
+        if not self._is_answered():
             body = problem_json(problem)
             head = b"content-type: application/json\r\nconnection: close\r\ncontent-length: %d\r\n\r\n" % len(body)
             self.transport.write(STATUS_LINE[status] + head + body)
         self.transport.close()
 
-    def _answered(self) -> bool:
+    def _is_answered(self) -> bool:
         """Whether this request has an answer, or an earlier one is being answered."""
         if self.cycle is None:
             return False
@@ -230,7 +238,7 @@ class LimitedProtocol(HttpToolsProtocol):
 
 
 class PeerProtocol(LimitedProtocol):
-    """Puts the socket's user into the scope's state as `peer`, such as `uid 0 (root)`."""
+    """A connection to the Unix socket. Puts its user into the scope's state as `peer`, such as `uid 0 (root)`."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -243,10 +251,10 @@ class PeerProtocol(LimitedProtocol):
 class ApiServer:
     """Serves an application on a Unix socket. Installs no signal handlers, so a process can run several servers."""
 
-    def __init__(self, socket_path: Path, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
+    def __init__(self, socket_path: Path, app: ASGIApp, timeouts: ServerTimeouts | None = None) -> None:
         self._path = socket_path
         self._app = app
-        self._patience = patience or ServerTimeouts()
+        self._timeouts = timeouts or ServerTimeouts()
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`, then finish running requests and remove the socket.
@@ -254,7 +262,7 @@ class ApiServer:
         The application finds `stop` in its scope's state. Raises the errors of `listen_unix`.
         """
         with listen_unix(self._path) as listener, removed_at_exit(self._path):
-            await serve_on(listener, self._app, PeerProtocol, self._patience, stop)
+            await serve_on(listener, self._app, PeerProtocol, self._timeouts, stop)
 
 
 Admit = Callable[[socket.socket, Callable[[], LimitedProtocol]], Coroutine[Any, Any, None]]
@@ -265,7 +273,7 @@ async def serve_on(
     listener: socket.socket,
     app: ASGIApp,
     protocol: type[LimitedProtocol],
-    patience: ServerTimeouts,
+    timeouts: ServerTimeouts,
     stop: asyncio.Event,
     admit: Admit | None = None,
 ) -> None:
@@ -273,7 +281,7 @@ async def serve_on(
 
     The scope's state contains `peer` and `stop`. A protocol may supply its own `stop` per connection.
     """
-    config = _config(app, protocol, patience, stop)
+    config = _config(app, protocol, timeouts, stop)
     server = _Server(config, stop)
 
     def make() -> LimitedProtocol:
@@ -292,13 +300,15 @@ async def serve_on(
 
 
 def _config(
-    app: ASGIApp, protocol: type[LimitedProtocol], patience: ServerTimeouts, stop: asyncio.Event
+    app: ASGIApp, protocol: type[LimitedProtocol], timeouts: ServerTimeouts, stop: asyncio.Event
 ) -> uvicorn.Config:
+    """uvicorn's settings, with a wrapper around `app` that sends the rejections that a protocol has recorded."""
+
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"].setdefault("stop", stop)
         refused = scope["state"].get("refused")
-        asked = app if refused is None else problem_response(*refused)
-        await asked(scope, receive, send)
+        handler = app if refused is None else problem_response(*refused)
+        await handler(scope, receive, send)
 
     config = ServerConfig(
         answer,
@@ -306,7 +316,7 @@ def _config(
         ws="none",  # LimitedProtocol creates the WebSocket's protocol
         ws_max_size=MESSAGE_BYTES_MAX,
         ws_per_message_deflate=False,
-        ws_ping_interval=patience.ping_s,
+        ws_ping_interval=timeouts.ping_s,
         ws_ping_timeout=None,  # under back-pressure, a pong waits behind the data
         lifespan="off",
         interface="asgi3",
@@ -315,14 +325,16 @@ def _config(
         access_log=False,
         server_header=False,
         date_header=False,
-        timeout_keep_alive=patience.idle_s,
-        timeout_graceful_shutdown=patience.grace_s,
+        timeout_keep_alive=timeouts.idle_s,
+        timeout_graceful_shutdown=timeouts.grace_s,
     )
-    config.patience = patience
+    config.timeouts = timeouts
     return config
 
 
 class _Server(uvicorn.Server):
+    """A uvicorn server that runs until an event is set, and leaves signals to its caller."""
+
     def __init__(self, config: uvicorn.Config, stop: asyncio.Event) -> None:
         super().__init__(config)
         self._stop = stop
@@ -334,7 +346,10 @@ class _Server(uvicorn.Server):
         await self._stop_accepting()
 
     async def _stop_accepting(self) -> None:
-        """asyncio takes two iterations to set up an accepted connection. A shutdown before that would leave it open."""
+        """Accept no more connections, and let the accepted ones be set up.
+
+        asyncio takes two iterations to set up an accepted connection. A shutdown before that would leave it open.
+        """
         for server in self.servers:
             for listener in server.sockets:
                 asyncio.get_running_loop().remove_reader(listener.fileno())
@@ -342,7 +357,10 @@ class _Server(uvicorn.Server):
             await asyncio.sleep(0)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """uvicorn cancels late requests without awaiting them. They may still need the store, which closes next."""
+        """Shut down, and wait for the cancelled requests to end.
+
+        uvicorn cancels late requests without awaiting them. They may still need the store, which closes next.
+        """
         await super().shutdown(sockets)
         if cancelled := self.server_state.tasks:
             await asyncio.wait(cancelled, timeout=self.config.timeout_graceful_shutdown)
@@ -353,6 +371,6 @@ class _Server(uvicorn.Server):
         yield
 
     def close_listeners(self) -> None:
-        """Needed after a cancellation, which skips uvicorn's shutdown."""
+        """Close the listening sockets. Needed after a cancellation, which skips uvicorn's shutdown."""
         for listener in getattr(self, "servers", ()):
             listener.close()

@@ -56,6 +56,8 @@ class HandshakeError(ssl.SSLError):
 
 
 class _AlertingObject(ssl.SSLObject):
+    """A TLS connection whose failed handshake raises HandshakeError, also if it resumes an expired client's session."""
+
     outgoing: ssl.MemoryBIO
 
     def do_handshake(self) -> None:
@@ -163,7 +165,7 @@ class Trust(Protocol):
     replaced: Callable[[], None]
 
     def context(self) -> ssl.SSLContext: ...
-    def look(self) -> None: ...
+    def reload(self) -> None: ...
 
 
 class Certificates:
@@ -181,32 +183,35 @@ class Certificates:
         look_every_s: float = RELOAD_INTERVAL_S,
         check_use: Callable[[str], None] = lambda path: None,
     ) -> None:
-        """Raises RefusedError if a file is unusable. `check_use` does so for a certificate that is not a server's."""
+        """Load the files. Raises RefusedError if one is unusable.
+
+        `check_use` raises it for a certificate that is not a server's.
+        """
         self.files = files
         self._check_use = check_use
         self._look_every_s = look_every_s
         self.replaced = lambda: None
         self._stamps = files.stamps()
-        self.client_cas = _certificates_in(_text(files.client_ca, CLIENT_CA))
+        self.client_cas = _certificates_in(_read_text(files.client_ca, CLIENT_CA))
         check_use(files.cert)
         self._context = server_context(files)
-        self._looked_s = time.monotonic()
+        self._checked_s = time.monotonic()
 
     def context(self) -> ssl.SSLContext:
         """The context for the next connection. Unusable new files are logged once, and the old context stays."""
-        if time.monotonic() - self._looked_s >= self._look_every_s:
-            self.look()
+        if time.monotonic() - self._checked_s >= self._look_every_s:
+            self.reload()
         return self._context
 
-    def look(self) -> None:
+    def reload(self) -> None:
         """Reload the files if they have changed."""
-        self._looked_s = time.monotonic()
+        self._checked_s = time.monotonic()
         now = self.files.stamps()
         if now == self._stamps:
             return
         self._stamps = now
         try:
-            client_cas = _certificates_in(_text(self.files.client_ca, CLIENT_CA))
+            client_cas = _certificates_in(_read_text(self.files.client_ca, CLIENT_CA))
             self._check_use(self.files.cert)
             self._context = server_context(self.files)
         except RefusedError as error:
@@ -215,7 +220,7 @@ class Certificates:
         log.info("certificates were renewed", cert=self.files.cert, client_ca=self.files.client_ca)
         before = self.client_cas
         self.client_cas = client_cas
-        if before - client_cas:
+        if before - client_cas:  # a CA was removed
             self.replaced()
 
 
@@ -227,14 +232,14 @@ def server_context(files: ServerFiles) -> ssl.SSLContext:
     # A session ticket would skip the check of the certificate, which may have expired since.
     context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
     context.num_tickets = 0
-    _load_own(context, files)
+    _load_key_pair(context, files)
     _load_ca(context, files.client_ca)
     return context
 
 
-def _load_own(context: ssl.SSLContext, files: ServerFiles) -> None:
-    _text(files.cert, "certificate")
-    if "ENCRYPTED" in _text(files.key, "key"):
+def _load_key_pair(context: ssl.SSLContext, files: ServerFiles) -> None:
+    _read_text(files.cert, "certificate")
+    if "ENCRYPTED" in _read_text(files.key, "key"):
         raise RefusedError(f"the key {files.key} has a passphrase, which is not supported: use an unencrypted key")
     try:
         context.load_cert_chain(files.cert, files.key, password="")
@@ -245,7 +250,7 @@ def _load_own(context: ssl.SSLContext, files: ServerFiles) -> None:
 
 
 def _load_ca(context: ssl.SSLContext, path: str) -> None:
-    _text(path, CLIENT_CA)
+    _read_text(path, CLIENT_CA)
     try:
         context.load_verify_locations(path)
     except OSError as error:
@@ -258,10 +263,11 @@ def _reason(error: OSError) -> str:
 
 
 def _certificates_in(pem: str) -> frozenset[str]:
+    """The Base64 text of each certificate in a PEM file, without white space."""
     return frozenset("".join(found.split()) for found in _CERTIFICATE.findall(pem))
 
 
-def _text(path: str, what: str) -> str:
+def _read_text(path: str, what: str) -> str:
     """The file's text: ssl itself does not say which file it could not read."""
     try:
         return Path(path).read_text(encoding="utf-8", errors="replace")
@@ -271,7 +277,7 @@ def _text(path: str, what: str) -> str:
 
 # --- Logging rejected clients
 
-AGAIN_AFTER_S = 60.0
+LOG_AGAIN_AFTER_S = 60.0
 """The same host and reason are logged again after this time, with the number of repeats."""
 
 HOSTS_MAX = 1024
@@ -283,20 +289,21 @@ class Refusals:
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._clock_s = clock_s
+        # By host and reason: the time of the last log line, and the repeats since then.
         self._logged: OrderedDict[tuple[str, str], tuple[float, int]] = OrderedDict()
 
     def tell(self, host: str, peer: str, reason: str) -> None:
-        """`peer` is the client's host and port."""
+        """Log a rejection, or only count it if it repeats a recent one. `peer` is the client's host and port."""
         now_s = self._clock_s()
-        told_s, more = self._logged.get((host, reason), (-AGAIN_AFTER_S, 0))
-        if now_s - told_s < AGAIN_AFTER_S:
-            self._logged[host, reason] = told_s, more + 1
+        logged_s, repeats = self._logged.get((host, reason), (-LOG_AGAIN_AFTER_S, 0))
+        if now_s - logged_s < LOG_AGAIN_AFTER_S:
+            self._logged[host, reason] = logged_s, repeats + 1
             return
         self._logged[host, reason] = now_s, 0
         self._logged.move_to_end((host, reason))
         if len(self._logged) > HOSTS_MAX:
             self._logged.popitem(last=False)
-        log.warning("refused over TLS", peer=peer, reason=reason, **({"meanwhile": more} if more else {}))
+        log.warning("refused over TLS", peer=peer, reason=reason, **({"meanwhile": repeats} if repeats else {}))
 
 
 # --- The server
@@ -323,13 +330,13 @@ LINGER_BYTES_MAX = 64 * 1024
 DISMISSED_MAX = 32
 """Connections above a limit that stay open, so that their clients can read the refusal. Older ones are cut off."""
 
-_FULL = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
-_OVER = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
+_OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_LISTENER_CLOSED = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 """The listening socket is closed. Other errors of accept concern a single lost connection."""
 
 
 class TlsProtocol(LimitedProtocol):
-    """Puts the certificate's name into the scope's state as `peer`, and its role for RoleGuard.
+    """A TLS connection. Puts the certificate's name into the scope's state as `peer`, and its role for RoleGuard.
 
     `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
     `is_trusted` checks that the CAs from the time of the handshake are still trusted.
@@ -347,15 +354,23 @@ class TlsProtocol(LimitedProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self.over = asyncio.Event()
+        self._stop = asyncio.Event()
         certificate = transport.get_extra_info("ssl_object").getpeercert()
-        self.tls_peer, self.expires_s = tls_peer(certificate), ssl.cert_time_to_seconds(certificate["notAfter"])
+        self.tls_peer = tls_peer(certificate)
+        self.expires_s = ssl.cert_time_to_seconds(certificate["notAfter"])
         may_change = self.tls_peer.role is Role.ADMIN
-        self.app_state = {**self.app_state, "stop": self.over, "peer": self.tls_peer.name, "may_change": may_change}
-        self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell, "web_servers": self.web_servers}
-        self.app_state["credential"] = Credential(self.tls_peer.name)
+        self.app_state = {
+            **self.app_state,
+            "stop": self._stop,
+            "peer": self.tls_peer.name,
+            "may_change": may_change,
+            "tls_peer": self.tls_peer,
+            "log_refusal": self.tell,
+            "web_servers": self.web_servers,
+            "credential": Credential(self.tls_peer.name),
+        }
         if self.tls_peer.role is Role.NONE:
-            self.tell(self.tls_peer.bounds())
+            self.tell(self.tls_peer.restriction())
         if self.is_limited and (fault := self.claim(self, Client.of(self.app_state))):
             self.tell(fault)
             self.app_state["refused"] = (503, Problem(fault, "Unavailable"), {"connection": "close"})
@@ -363,7 +378,7 @@ class TlsProtocol(LimitedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """End this client's long poll, which a shutdown would no longer find."""
         super().connection_lost(exc)
-        self.over.set()
+        self._stop.set()
 
     def on_headers_complete(self) -> None:
         self.scope["state"]["abort"] = self.abort
@@ -375,9 +390,10 @@ class TlsProtocol(LimitedProtocol):
         method = self.parser.get_method().decode()
         path = self.url.partition(b"?")[0].decode("latin-1")
         is_exempt = opens_page(method, path, self.headers) or sibling_page(method, path, self.headers, self.web_servers)
-        if (page := foreign_page(self.headers)) and not is_exempt:
-            self.tell(f"{self.tls_peer.name}: {page}")
-            self.scope["state"]["refused"] = (403, Problem(page, "Forbidden"))
+        cross_site_fault = foreign_page(self.headers)
+        if cross_site_fault and not is_exempt:
+            self.tell(f"{self.tls_peer.name}: {cross_site_fault}")
+            self.scope["state"]["refused"] = (403, Problem(cross_site_fault, "Forbidden"))
         super().on_headers_complete()
 
     def _disconnect(self) -> None:
@@ -388,7 +404,7 @@ class TlsProtocol(LimitedProtocol):
 
     def shutdown(self) -> None:
         """End streams at once, let any other request finish, and then close the connection."""
-        self.over.set()
+        self._stop.set()
         if not self.transport.is_closing():
             super().shutdown()
 
@@ -401,22 +417,22 @@ class TlsServer:
         address: str,
         app: ASGIApp,
         certificates: Certificates,
-        patience: ServerTimeouts | None = None,
+        timeouts: ServerTimeouts | None = None,
         handshake_s: float = HANDSHAKE_S,
         *,
         web_servers: str = "",
     ) -> None:
         """Raises ValueError for an invalid address."""
         self._web_servers = https_origins(web_servers)
-        self._host, self._wanted = listen_address(address)
+        self._host, self._requested_port = listen_address(address)
         self._app = app
-        self._patience = patience or ServerTimeouts()
-        self._door = TlsAcceptor(certificates, Refusals(), handshake_s)
+        self._timeouts = timeouts or ServerTimeouts()
+        self._acceptor = TlsAcceptor(certificates, Refusals(), handshake_s)
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`. Raises UnavailableError if the address is in use."""
-        with listen_tcp(self._host, self._wanted, FLAG) as listener:
+        with listen_tcp(self._host, self._requested_port, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving HTTPS", address=shown_address(self._host, self.port))
 
@@ -424,7 +440,7 @@ class TlsServer:
                 web_servers = self._web_servers
 
             app = WebFiles(RoleGuard(self._app), self._web_servers)
-            await serve_on(listener, app, OwnProtocol, self._patience, stop, self._door.admit)
+            await serve_on(listener, app, OwnProtocol, self._timeouts, stop, self._acceptor.admit)
 
 
 class TlsAcceptor:
@@ -437,7 +453,7 @@ class TlsAcceptor:
         handshake_s: float,
         prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`prepare` runs before each handshake."""
+        """Set up the acceptor. `prepare` runs before each handshake."""
         self._prepare = prepare
         self._certificates = certificates
         self._refusals = refusals
@@ -449,41 +465,48 @@ class TlsAcceptor:
 
     async def admit(self, listener: socket.socket, make: Callable[[], LimitedProtocol]) -> None:
         """Accept connections until cancelled. No client can end the loop."""
-        room = asyncio.Semaphore(HANDSHAKES_MAX)
+        slots = asyncio.Semaphore(HANDSHAKES_MAX)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch())
             while True:
-                await room.acquire()
-                connection, address = await _accepted(listener)
+                await slots.acquire()
+                connection, address = await _accept(listener)
                 task = tasks.create_task(self._connect(connection, address, make))
                 self._handshakes.add(task)
                 task.add_done_callback(self._handshakes.discard)
-                task.add_done_callback(partial(_release_slot, room, connection))
+                task.add_done_callback(partial(_release_slot, slots, connection))
 
     async def _watch(self) -> None:
         """Check the files and the clients' certificates, because streaming and waiting clients trigger no check."""
         while True:
-            await asyncio.sleep(min([RELOAD_INTERVAL_S, *(one.expires_s - time.time() for one in self._connected())]))
+            until_expiry_s = [protocol.expires_s - time.time() for protocol in self._connected()]
+            await asyncio.sleep(min([RELOAD_INTERVAL_S, *until_expiry_s]))
             if self._connected():
-                self._certificates.look()
+                self._certificates.reload()
             for protocol in self._connected():
                 if protocol.expires_s <= time.time():
                     protocol.tell(EXPIRED)
                     protocol.abort()
 
     def _connected(self) -> list[TlsProtocol]:
-        return [one for one in self._open if one.transport is not None and not one.transport.is_closing()]
+        return [
+            protocol
+            for protocol in self._open
+            if protocol.transport is not None and not protocol.transport.is_closing()
+        ]
 
     def _disconnect(self) -> None:
         """Close all connections, which the old CA admitted. Handshakes in progress are checked at their first
         request."""
-        parted = self._connected()
-        for protocol in parted:
+        protocols = self._connected()
+        for protocol in protocols:
             protocol.shutdown()
-        log.info("the client CA was replaced; closing open connections", count=len(parted))
+        log.info("the client CA was replaced; closing open connections", count=len(protocols))
 
     def _claim(self, protocol: TlsProtocol, client: Client) -> str:
-        if fault := connection_fault(client, [one.holder for one in self._connected() if one.holder]):
+        """Count a connection as the client's, or return why the port has no room for it."""
+        holders = [other.holder for other in self._connected() if other.holder]
+        if fault := connection_fault(client, holders):
             self._dismissed.append(protocol.transport)
             if len(self._dismissed) > DISMISSED_MAX:
                 cut_off(self._dismissed.popleft())
@@ -492,7 +515,8 @@ class TlsAcceptor:
         return fault
 
     def _is_trusted(self, client_cas: frozenset[str]) -> bool:
-        self._certificates.look()
+        """Whether all of these CAs are still trusted, after a check for renewed files."""
+        self._certificates.reload()
         return client_cas <= self._certificates.client_cas
 
     async def _connect(
@@ -543,51 +567,51 @@ class TlsAcceptor:
         )
 
 
-async def _accepted(listener: socket.socket) -> tuple[socket.socket, tuple[str, int]]:
+async def _accept(listener: socket.socket) -> tuple[socket.socket, tuple[str, int]]:
     """The next connection and its address. asyncio's sock_accept loses a connection if it is cancelled as one
     arrives."""
     while True:
-        await _readable(listener)
+        await _wait_until_readable(listener)
         try:
             connection, address = listener.accept()
             return connection, (address[0], address[1])
         except OSError as error:
-            if error.errno in _OVER:
+            if error.errno in _LISTENER_CLOSED:
                 raise
-            if error.errno in _FULL:
+            if error.errno in _OUT_OF_RESOURCES:
                 log.error("can't accept connections, trying again in a second", reason=error.strerror)
                 await asyncio.sleep(1)
 
 
-async def _readable(listener: socket.socket) -> None:
+async def _wait_until_readable(listener: socket.socket) -> None:
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(listener, _settle, ready)
+    loop.add_reader(listener, _resolve, ready)
     try:
         await ready
     finally:
         loop.remove_reader(listener)
 
 
-def _settle(ready: "asyncio.Future[None]") -> None:
+def _resolve(ready: "asyncio.Future[None]") -> None:
     if not ready.done():
         ready.set_result(None)
 
 
-def _release_slot(room: asyncio.Semaphore, connection: socket.socket, greeting: "asyncio.Task[None]") -> None:
+def _release_slot(slots: asyncio.Semaphore, connection: socket.socket, handshake: "asyncio.Task[None]") -> None:
     """Release the slot, and close the connection if a shutdown cancelled its handshake."""
-    room.release()
-    if greeting.cancelled():
+    slots.release()
+    if handshake.cancelled():
         connection.close()
 
 
-async def _send_and_close(spare: socket.socket, words: bytes) -> None:
+async def _send_and_close(spare: socket.socket, final_bytes: bytes) -> None:
     """Send the last bytes to a rejected client, for at most LINGER_S."""
     spare.setblocking(False)
     loop = asyncio.get_running_loop()
     with suppress(OSError, TimeoutError):
         async with asyncio.timeout(LINGER_S):
-            await loop.sock_sendall(spare, words)
+            await loop.sock_sendall(spare, final_bytes)
             spare.shutdown(socket.SHUT_WR)
             left = LINGER_BYTES_MAX
             while left > 0 and (got := await loop.sock_recv(spare, left)):

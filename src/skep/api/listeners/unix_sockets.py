@@ -46,7 +46,7 @@ def listen_unix(path: Path, flag: str = "--socket") -> socket.socket:
         raise RefusedError(f"the socket path {path} is longer than {PATH_BYTES_MAX} bytes: set {flag}")
     try:
         with _directory_lock(path.parent):
-            _clear(path, flag)
+            _remove_stale_socket(path, flag)
             return _bind(path)
     except OSError as error:
         raise UnavailableError(f"can't listen on {path}: {error}") from error
@@ -66,7 +66,8 @@ def _directory_lock(folder: Path) -> Iterator[None]:
         yield
 
 
-def _clear(path: Path, flag: str) -> None:
+def _remove_stale_socket(path: Path, flag: str) -> None:
+    """Remove a socket on which no process listens. Raises RefusedError if anything else is at the path."""
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:
@@ -93,7 +94,7 @@ def _holder(path: Path) -> str:
 
 def _bind(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    before = os.umask(0o177)
+    before = os.umask(0o177)  # the socket has mode 0600 from its first moment
     try:
         listener.bind(str(path))
         listener.listen(BACKLOG)
@@ -145,7 +146,7 @@ def enlarge_send_buffer(connection: socket.socket) -> None:
 
 @lru_cache(maxsize=256)
 def user(uid: int) -> str:
-    """`uid 0 (root)`, or `uid 4711` where the host has no name for it."""
+    """A user's name in events: `uid 0 (root)`, or `uid 4711` where the host has no name for it."""
     try:
         return f"uid {uid} ({pwd.getpwuid(uid).pw_name})"
     except KeyError:

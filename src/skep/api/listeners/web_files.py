@@ -22,7 +22,10 @@ MEDIA_TYPES = {
     ".svg": "image/svg+xml",
     ".png": "image/png",
 }
-"""The `mimetypes` module depends on the host's configuration, and browsers reject a module with a wrong type."""
+"""The media type of each suffix that is served.
+
+The `mimetypes` module depends on the host's configuration, and browsers reject a module with a wrong type.
+"""
 
 SECURITY_HEADERS = {
     "content-security-policy": (
@@ -36,7 +39,7 @@ SECURITY_HEADERS = {
 }
 
 SUBPROTOCOL = "skep"
-"""A browser that offers subprotocols requires the server to select one."""
+"""The WebSocket subprotocol of the page. A browser that offers subprotocols requires the server to select one."""
 
 _FILE_PATH = re.compile(r"/web/((?:[\w-]+/)*[\w-]+(\.\w+))", re.ASCII)
 
@@ -79,7 +82,10 @@ class WebFiles:
 
 
 def _file_response(scope: Scope) -> Response:
-    """The ETag is a hash of the content. Starlette's StaticFiles uses size and time, which an upgrade may keep."""
+    """The response for a file of the page, or 304 if the browser has it.
+
+    The ETag is a hash of the content. Starlette's StaticFiles uses size and time, which an upgrade may keep.
+    """
     if scope["method"] not in ("GET", "HEAD"):
         problem = Problem("the files of the web page support only GET and HEAD", "MethodNotAllowed")
         return problem_response(405, problem, {"allow": "GET, HEAD"})
@@ -97,7 +103,10 @@ def _file_response(scope: Scope) -> Response:
 
 @cache
 def _preloads() -> str:
-    """Names the modules of the first screen. Otherwise a browser needs a round trip for each level of imports."""
+    """The Link header that preloads the modules of the first screen.
+
+    Without it, a browser needs a round trip for each level of imports.
+    """
     files = [DIRECTORY / "main.js", *DIRECTORY.glob("core/*.js"), *DIRECTORY.glob("screens/overview/*.js")]
     return ", ".join(f"</web/{file.relative_to(DIRECTORY)}>; rel=modulepreload" for file in files)
 

@@ -32,6 +32,8 @@ class Grant(NamedTuple):
 
 
 class _KeyFile(msgspec.Struct):
+    """The content of KEY_FILE."""
+
     port: Annotated[int, msgspec.Meta(ge=1, le=65535)]
     secret: Annotated[bytes, msgspec.Meta(min_length=SECRET_BYTES)]
 

@@ -76,9 +76,10 @@ def socket_owner(local: tuple[str, int], remote: tuple[str, int], state: int = _
 
 
 class WebProtocol(LimitedProtocol):
-    """Puts itself into the scope's state as `connection`. `uid` is the client's local user, if known.
+    """A connection to the web page's port. Puts itself into the scope's state as `connection`.
 
-    `holder` is None until a request has shown a valid key.
+    `uid` is the client's local user, if known. `holder` is the client whose limit it counts against. It is None
+    until a request has shown a valid key.
     """
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -99,9 +100,12 @@ class WebProtocol(LimitedProtocol):
         self._stop.set()
 
     def _close_oldest_without_key(self) -> None:
-        """Every local user can connect. Rejecting the newest connection would let idle ones lock everybody out."""
-        candidates = (one for one in self.connections if isinstance(one, WebProtocol) and one.holder is None)
-        oldest = min(candidates, key=lambda one: one._connected_s)
+        """Make room by closing the oldest connection that has shown no key.
+
+        Every local user can connect. Rejecting the newest connection would let idle ones lock everybody out.
+        """
+        candidates = (other for other in self.connections if isinstance(other, WebProtocol) and other.holder is None)
+        oldest = min(candidates, key=lambda candidate: candidate._connected_s)
         self.connections.discard(oldest)
         oldest.transport.abort()
 
@@ -122,7 +126,7 @@ class WebServer:
         self._keys = WebKeys(state_dir)
         self._host, port = loopback_address(address or f"127.0.0.1:{DEFAULT_PORT}")
         self._configured_port = port if address else 0
-        self._preferred_ports = [one for one in (self._configured_port, self._keys.port, port) if one]
+        self._preferred_ports = [choice for choice in (self._configured_port, self._keys.port, port) if choice]
         self._authenticated: WeakSet[WebProtocol] = WeakSet()
         self._can_identify_users = True
         self._failure = "the server is still starting"
@@ -158,6 +162,7 @@ class WebServer:
             await serve_on(listener, partial(self._handle, WebFiles(api)), WebProtocol, TIMEOUTS, stop)
 
     def _listen(self) -> socket.socket:
+        """Listen on the first free port of these: the configured one, that of earlier links, the default, any."""
         for port in dict.fromkeys(self._preferred_ports):
             try:
                 return listen_tcp(self._host, port, FLAG)
@@ -167,6 +172,7 @@ class WebServer:
         return listen_tcp(self._host, 0, FLAG)
 
     def _start(self, port: int) -> None:
+        """Begin to use `port`. Links to another port are revoked."""
         if self._keys.port not in (0, port):
             # Open tabs send their keys to the program that now has the old port.
             log.warning("the web page's port has changed; run `skep open` for a new link", old_port=self._keys.port)
@@ -182,7 +188,8 @@ class WebServer:
         rejection = _check_site(scope)
         if rejection is None and not is_file_request(scope):
             rejection = self._authorize(scope)
-        await (rejection or app)(scope, receive, send)
+        handler = rejection or app
+        await handler(scope, receive, send)
 
     def _authorize(self, scope: Scope) -> Response | None:
         """Put the client's identity into the scope's state, or return the rejection."""
@@ -193,6 +200,7 @@ class WebServer:
         if grant is None:
             return unauthorized(REVOKED_LINK if key else ask_for_link("a key is required"))
         name = "an unknown user" if uid is None else user(uid)
+        # Root and the server's own user may use every link.
         if self._can_identify_users and grant.uid is not None and uid not in (grant.uid, os.geteuid(), 0):
             command = f"skep open --user {'any' if uid is None else uid}"
             why = f"this link is for {user(grant.uid)}, but you connect as {name}"
@@ -206,7 +214,9 @@ class WebServer:
     def _admit(self, connection: WebProtocol, client: Client) -> Response | None:
         """Count the connection as the client's, or return the rejection."""
         if connection.holder != client:
-            others = [one.holder for one in self._authenticated if one.holder and not one.transport.is_closing()]
+            others = [
+                other.holder for other in self._authenticated if other.holder and not other.transport.is_closing()
+            ]
             if fault := connection_fault(client, others):
                 return problem_response(503, Problem(fault, "Unavailable"), {"connection": "close"})
         connection.holder = client
@@ -226,11 +236,12 @@ def _check_site(scope: Scope) -> Response | None:
 
 
 def _key_of(scope: Scope) -> str:
+    """The key from the Authorization header or from a WebSocket's subprotocols, or an empty string."""
     scheme, _, key = Headers(scope=scope).get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":
         return key.strip()
     offered: list[str] = scope.get("subprotocols", [])
-    return next((one.removeprefix(KEY_SUBPROTOCOL) for one in offered if one.startswith(KEY_SUBPROTOCOL)), "")
+    return next((name.removeprefix(KEY_SUBPROTOCOL) for name in offered if name.startswith(KEY_SUBPROTOCOL)), "")
 
 
 def _forbidden(message: str) -> Response:

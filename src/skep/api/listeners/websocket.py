@@ -13,8 +13,9 @@ SEND_BYTES = 64 * 1024
 
 
 class WebSocketProtocol(WebSocketsSansIOProtocol):
-    """Puts `close_websocket` and the future `closed` into the scope's state. Its result says which side closed.
+    """A WebSocket connection that a route can close, and whose end it can await.
 
+    Puts `close_websocket` and the future `closed` into the scope's state. The future's result says which side closed.
     ASGI reports a disconnect only after all earlier messages, which a route under back-pressure does not read.
     """
 

@@ -125,13 +125,18 @@ class Attempt:
         is_http = self._call.scope["type"] == "http"
         try:
             async with aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._context, socket_factory=_watched_socket if is_http else None),
+                connector=aiohttp.TCPConnector(
+                    ssl=self._context, socket_factory=_keepalive_socket if is_http else None
+                ),
                 timeout=aiohttp.ClientTimeout(connect=connect_s, sock_read=silence_s),
                 skip_auto_headers=("Content-Type", "Accept-Encoding"),
                 trace_configs=[tracing],
                 middlewares=[self._send_once],
             ) as session:
-                await (self._request if is_http else self._terminal)(session)
+                if is_http:
+                    await self._request(session)
+                else:
+                    await self._terminal(session)
         except (_NoResponseError, aiohttp.ClientError, OSError, ValueError) as error:
             self.fault = _fault(error.__cause__ if isinstance(error, _NoResponseError) else error)
         finally:
@@ -148,6 +153,7 @@ class Attempt:
     async def _send_once(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
+        """Send a request for aiohttp, as its middleware, so that it cannot retry after a connection error."""
         try:
             self._response = await send(request)
         except (aiohttp.ClientError, OSError) as error:
@@ -164,13 +170,17 @@ class Attempt:
         return URL.build(scheme="https", authority=self.address, path=path, query_string=query, encoded=True)
 
     def _note_misdirected(self, headers: Container[str]) -> None:
+        """Record that the other server does not lead, and so has not acted on the request."""
         self.may_have_arrived = False
         self.is_misdirected = True
         self.is_starting = STARTING in headers
         self.fault = "it is still starting" if self.is_starting else NOT_LEADING
 
     async def _request(self, session: aiohttp.ClientSession) -> None:
-        """Only streams are relayed in parts. Another response is read whole, so a client never gets half of it."""
+        """Forward an HTTP request.
+
+        Only streams are relayed in parts. Another response is read whole, so a client never gets half of it.
+        """
         call = self._call
         body = BytesIO(call.body) if call.body else None
         response = await session.request(
@@ -192,7 +202,10 @@ class Attempt:
             await call.send({"type": "http.response.body", "body": part, "more_body": True})
 
     async def _terminal(self, session: aiohttp.ClientSession) -> None:
-        """Pings get no pong, which would wait behind the input and block the output. The server needs none."""
+        """Forward a WebSocket, and relay both directions until it ends.
+
+        Pings get no pong, which would wait behind the input and block the output. The server needs none.
+        """
         try:
             other = await session.ws_connect(self._url(), headers=self._headers, autoping=False, autoclose=False)
         except aiohttp.WSServerHandshakeError as error:
@@ -224,7 +237,10 @@ class Attempt:
             self._is_terminal_open = False
 
     async def _relay_input(self, other: aiohttp.ClientWebSocketResponse) -> None:
-        """A failed write ends only the input, because the command's last output may still be on its way."""
+        """Relay the client's messages.
+
+        A failed write ends only the input, because the command's last output may still be on its way.
+        """
         with suppress(aiohttp.ClientError, OSError):
             while (message := await self._call.receive())["type"] != "websocket.disconnect":
                 if message.get("text") is not None:
@@ -233,7 +249,7 @@ class Attempt:
                     await other.send_bytes(message["bytes"])
 
 
-def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+def _keepalive_socket(address: aiohttp.AddrInfoType) -> socket.socket:
     """A socket that fails if the network drops its packets. Not for terminals: unread input would end them too."""
     made = socket.socket(*address[:3])
     made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -271,6 +287,7 @@ async def setup_of(address: str, context: ssl.SSLContext, sender: str, limit_s: 
 
 
 async def _leader_view(address: str, context: ssl.SSLContext, headers: dict[str, str], limit_s: float) -> JsonObject:
+    """The other server's response to GET /v1/leader."""
     url = URL.build(scheme="https", authority=address, path=LEADER_PATH)
     async with asyncio.timeout(limit_s), aiohttp.ClientSession(headers=headers | {ROLE: Role.VIEWER.value}) as session:
         view: JsonObject = await (await session.get(url, ssl=context, allow_redirects=False)).json()
@@ -278,6 +295,7 @@ async def _leader_view(address: str, context: ssl.SSLContext, headers: dict[str,
 
 
 def _fault(error: BaseException | None) -> str:
+    """Why a connection to another server has failed, as a clause for a message."""
     if isinstance(error, TimeoutError):
         return "it does not respond"
     if isinstance(error, aiohttp.ClientSSLError):

@@ -19,9 +19,9 @@ from skep.model.errors import SkepError
 
 _NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "skep server")])
 
+# The certificate is valid at any date, because clocks can jump.
 _FIRST_DAY = datetime(1950, 1, 1, tzinfo=UTC)
 _LAST_DAY = datetime(9999, 12, 31, tzinfo=UTC)
-"""The certificate is valid at any date, because clocks can jump."""
 
 
 class SecretSource(Protocol):
@@ -31,7 +31,10 @@ class SecretSource(Protocol):
 
 
 class PeerKeys:
-    """Implements tls.Trust. Until the store has a secret, a random one stands in, which no other server knows."""
+    """The server's and the client's TLS context for connections between servers. Implements `tls.Trust`.
+
+    Until the store has a secret, a random one stands in, which no other server knows.
+    """
 
     def __init__(self, source: SecretSource) -> None:
         self._source = source
@@ -53,13 +56,15 @@ class PeerKeys:
         """The context of the peer listener."""
         return self._server
 
-    def look(self) -> None:
-        """There are no files to reload."""
+    def reload(self) -> None:
+        """Do nothing: there are no files to reload."""
 
     def _derive(self, secret: bytes) -> None:
+        """Build both contexts. Each presents the secret's certificate, and trusts only that one."""
         certificate, key = _key_pair(secret)
         self.client_cas = frozenset([certificate.decode()])
-        self._server, self.client = AlertingContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._server = AlertingContext(ssl.PROTOCOL_TLS_SERVER)
+        self.client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._server.num_tickets = 0
         for context in (self._server, self.client):
             context.minimum_version = ssl.TLSVersion.TLSv1_3

@@ -22,6 +22,8 @@ FLAG = "--peer-listen"
 
 
 class _PeerProtocol(TlsProtocol):
+    """A connection from another server."""
+
     is_limited = False  # the forwarding server has counted each client's connections
 
 
@@ -30,17 +32,17 @@ class PeerServer:
 
     def __init__(self, address: str, gateway: ASGIApp, leadership: Leadership) -> None:
         """Raises ValueError for an invalid address."""
-        self._host, self._wanted = listen_address(address)
+        self._host, self._requested_port = listen_address(address)
         self._app = RoleGuard(gateway)
         keys = PeerKeys(leadership)
         self._acceptor = TlsAcceptor(keys, Refusals(), HANDSHAKE_S, keys.update)
         self.port = 0
-        self.met: Callable[[str], None] = lambda address: None
+        self.on_introduction: Callable[[str], None] = lambda address: None
         """Is called with the peer address of each server that introduces itself."""
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`. Raises UnavailableError if the address is in use."""
-        with listen_tcp(self._host, self._wanted, FLAG) as listener:
+        with listen_tcp(self._host, self._requested_port, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving other servers", address=shown_address(self._host, self.port))
             await serve_on(listener, self._handle, _PeerProtocol, ServerTimeouts(), stop, self._acceptor.admit)
@@ -55,7 +57,7 @@ class PeerServer:
             await problem_response(403, problem)(scope, receive, send)
             return
         if SENDER in headers:
-            self.met(unquote(headers[SENDER]))
+            self.on_introduction(unquote(headers[SENDER]))
         scope["state"].update(peer=name, may_change=role == Role.ADMIN, tls_peer=TlsPeer(name, Role(role)))
         scope["state"].update(is_forwarded=True, accepts_stale=ACCEPT_STALE in headers)
         scope["state"]["credential"] = Credential(*json.loads(headers.get(CREDENTIAL, "[]")))

@@ -1,4 +1,4 @@
-"""The routes that back volumes up, restore them and move them."""
+"""The routes that back volumes up, restore them and move them. Each such operation is a *transfer*."""
 
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar
@@ -28,33 +28,41 @@ TIME_S_MAX = 253_402_214_400
 
 
 class _TransferBody(Body):
+    """The fields that all transfers of a volume share."""
+
     kind: ClassVar[TransferKind]
 
     cluster: ClusterName = ""
     repository: str = ""
     why: Why = ""
 
-    def about(self, volume: str, request: Request) -> TransferRequest:
+    def to_request(self, volume: str, request: Request) -> TransferRequest:
         return TransferRequest(self.kind, volume, who(request), self.why, self.cluster, self.repository)
 
 
 class BackupBody(_TransferBody):
-    """cluster: the volume's cluster; defaults to searching all. repository: defaults to that of the volume's policy, or
+    """A request to back a volume up.
+
+    cluster: the volume's cluster; defaults to searching all. repository: defaults to that of the volume's policy, or
     else the only one. during: whether the volume's writers are stopped or running; defaults to the policy's `while`.
-    why: a reason, shown in the history and in events."""
+    why: a reason, shown in the history and in events.
+    """
 
     kind = TransferKind.BACKUP
 
     during: While | None = None
 
-    def about(self, volume: str, request: Request) -> TransferRequest:
-        return replace(super().about(volume, request), during=self.during)
+    def to_request(self, volume: str, request: Request) -> TransferRequest:
+        return replace(super().to_request(volume, request), during=self.during)
 
 
 class RestoreBody(_TransferBody):
-    """atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
+    """A request to restore a volume.
+
+    atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
     node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. noSave:
-    take no snapshot of that data, which gives up the way back. The other fields are as for a backup."""
+    take no snapshot of that data, which gives up the way back. The other fields are as for a backup.
+    """
 
     kind = TransferKind.RESTORE
 
@@ -65,26 +73,32 @@ class RestoreBody(_TransferBody):
     force: bool = False
     no_save: bool = False
 
-    def about(self, volume: str, request: Request) -> TransferRequest:
+    def to_request(self, volume: str, request: Request) -> TransferRequest:
         if self.at_s and self.snapshot:
             raise InvalidError([Fault("cannot be combined with atSeconds", "snapshot")])
-        chosen = replace(super().about(volume, request), at_s=self.at_s or 0.0, snapshot=self.snapshot or "")
+        chosen = replace(super().to_request(volume, request), at_s=self.at_s or 0.0, snapshot=self.snapshot or "")
         return replace(chosen, node=self.node or "", as_name=self.as_name or "", force=self.force, no_save=self.no_save)
 
 
 class MoveBody(_TransferBody):
-    """node: any name of the target. The other fields are as for a backup."""
+    """A request to move a volume to another node.
+
+    node: any name of the target. The other fields are as for a backup.
+    """
 
     kind = TransferKind.MOVE
 
     node: Name
 
-    def about(self, volume: str, request: Request) -> TransferRequest:
-        return replace(super().about(volume, request), node=self.node)
+    def to_request(self, volume: str, request: Request) -> TransferRequest:
+        return replace(super().to_request(volume, request), node=self.node)
 
 
 class TransferCancelBody(Body):
-    """cluster: the volume's cluster; defaults to searching all. why: a reason, shown in the history and in events."""
+    """A request to cancel a volume's transfer.
+
+    cluster: the volume's cluster; defaults to searching all. why: a reason, shown in the history and in events.
+    """
 
     cluster: ClusterName = ""
     why: Why = ""
@@ -93,7 +107,7 @@ class TransferCancelBody(Body):
 def backups_router(transfers: Transfers) -> APIRouter:
     """The routes below /v1/volumes/{name}."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    one = answer(Transfer)
+    single = answer(Transfer)
     _add_starts(router, transfers)
 
     @router.get(
@@ -111,7 +125,7 @@ def backups_router(transfers: Transfers) -> APIRouter:
         found = await transfers.history(name, cluster, repository, stored=stored or is_denied)
         return replace(found, notes=(NOT_READ,)) if is_denied else found
 
-    @router.get("/{name}/transfers/{transfer}", response_model=one, operation_id="get_transfer", name="transfer")
+    @router.get("/{name}/transfers/{transfer}", response_model=single, operation_id="get_transfer", name="transfer")
     async def get(
         name: str,
         transfer: str,
@@ -121,11 +135,12 @@ def backups_router(transfers: Transfers) -> APIRouter:
     ) -> Transfer:
         """Show one transfer, by its ID or as `latest`. wait_s: wait up to this long for it to end."""
         wanted = (name, transfer_id(transfer), cluster)
-        return await until_stop(request, transfers.get(*wanted, wait_s)) or await transfers.get(*wanted)
+        found = await until_stop(request, transfers.get(*wanted, wait_s))
+        return found or await transfers.get(*wanted)  # a shutdown ends the wait with the current state
 
     @router.post(
         "/{name}/transfers/{transfer}/cancel",
-        response_model=one,
+        response_model=single,
         operation_id="cancel_transfer",
         responses=problems(415),
     )
@@ -138,7 +153,7 @@ def backups_router(transfers: Transfers) -> APIRouter:
 
 
 def _add_starts(router: APIRouter, transfers: Transfers) -> None:
-    """Each kind of transfer has a route that starts it, and one for its plan."""
+    """Add two routes for each kind of transfer: one that starts it, and one for its plan."""
     with_body = problems(415, 502)
     starts: dict[str, Any] = {"response_model": answer(Transfer), "status_code": 201, "responses": with_body}
     plans: dict[str, Any] = {"response_model": answer(TransferPlanView), "responses": with_body}
@@ -146,32 +161,32 @@ def _add_starts(router: APIRouter, transfers: Transfers) -> None:
     @router.post("/{name}/backup", operation_id="back_up_volume", **starts)
     async def back_up(name: str, request: Request, body: BackupBody | None = None) -> Transfer:
         """Start a backup. The response comes as soon as the transfer is stored."""
-        return await transfers.start((body or BackupBody()).about(name, request))
+        return await transfers.start((body or BackupBody()).to_request(name, request))
 
     @router.post("/{name}/backup/plan", operation_id="plan_volume_backup", **plans)
     async def plan_backup(name: str, request: Request, body: BackupBody | None = None) -> TransferPlanView:
         """Show what a backup would do. Changes nothing."""
-        return await transfers.plan((body or BackupBody()).about(name, request))
+        return await transfers.plan((body or BackupBody()).to_request(name, request))
 
     @router.post("/{name}/restore", operation_id="restore_volume", **starts)
     async def restore(name: str, request: Request, body: RestoreBody | None = None) -> Transfer:
         """Start a restore. If its plan has losses, it needs `force`."""
-        return await transfers.start((body or RestoreBody()).about(name, request))
+        return await transfers.start((body or RestoreBody()).to_request(name, request))
 
     @router.post("/{name}/restore/plan", operation_id="plan_volume_restore", **plans)
     async def plan_restore(name: str, request: Request, body: RestoreBody | None = None) -> TransferPlanView:
         """Show what a restore would do. Changes nothing."""
-        return await transfers.plan((body or RestoreBody()).about(name, request))
+        return await transfers.plan((body or RestoreBody()).to_request(name, request))
 
     @router.post("/{name}/move", operation_id="move_volume", **starts)
     async def move(name: str, request: Request, body: MoveBody) -> Transfer:
         """Start a move. The old copy stays."""
-        return await transfers.start(body.about(name, request))
+        return await transfers.start(body.to_request(name, request))
 
     @router.post("/{name}/move/plan", operation_id="plan_volume_move", **plans)
     async def plan_move(name: str, request: Request, body: MoveBody) -> TransferPlanView:
         """Show what a move would do. Changes nothing."""
-        return await transfers.plan(body.about(name, request))
+        return await transfers.plan(body.to_request(name, request))
 
 
 def transfer_id(transfer: str) -> str:

@@ -13,7 +13,10 @@ from skep.model.views import Caller
 
 
 class CleanBody(Body):
-    """why: a reason, shown in events. dryRun: only report which images would be removed."""
+    """A request to remove unused images.
+
+    why: a reason, shown in events. dryRun: only report which images would be removed.
+    """
 
     why: Why = ""
     dry_run: bool = False

@@ -38,7 +38,7 @@ _STREAM: dict[int | str, dict[str, Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """The events between the numbers `after` and `next`, exclusive, are no longer available."""
+    """A range of lost events: those between the numbers `after` and `next`, exclusive, are no longer available."""
 
     after: int
     next: int
@@ -84,44 +84,54 @@ async def newest_event(status: Status) -> int:
 
 
 async def _long_list(events: Sequence[Event]) -> AsyncIterator[bytes]:
-    """A long list is serialised as the client reads it, so it takes little memory and other requests run meanwhile."""
+    """Serialise a long list as the client reads it, so it takes little memory and other requests run meanwhile."""
     async for part in json_parts(events):
         yield part
     yield b"\n"
 
 
 async def _stream(request: Request, status: Status, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
-    """Only the client's position in the journal is kept. A client that falls behind gets a gap event."""
+    """The server-sent events after the number `after`.
+
+    Only the client's position in the journal is kept. A client that falls behind gets a gap event.
+    """
     yield b": events of skep\n\n"
     if after > newest:
-        yield _gap(Gap(after, newest + 1))
+        yield _encode_gap(Gap(after, newest + 1))
         after = newest
-    while (batch := await _batch(request, status, after, key)) is not None:
+    while (batch := await _next_batch(request, status, after, key)) is not None:
         text, after = batch
         yield text
 
 
-async def _batch(request: Request, status: Status, after: int, key: str) -> tuple[bytes, int] | None:
+async def _next_batch(request: Request, status: Status, after: int, key: str) -> tuple[bytes, int] | None:
     """The next events as text, and the number of the last one. None ends the stream."""
     try:
         found = await until_stop(request, status.events(after, HEARTBEAT_S))
     except SkepError:
         return None
+    if found is None:  # the server is stopping
+        return None
     if not found:
-        return None if found is None else (HEARTBEAT, after)
-    return b"".join(_new(found[:BATCH], after, key)) or HEARTBEAT, found[:BATCH][-1].seq
+        return HEARTBEAT, after
+    batch = found[:BATCH]
+    text = b"".join(_encode_events(batch, after, key))
+    return text or HEARTBEAT, batch[-1].seq
 
 
-def _new(found: Sequence[Event], after: int, key: str) -> Iterator[bytes]:
-    """Event numbers are consecutive, so a jump is a gap. `after` 0 starts at the oldest event without a gap."""
+def _encode_events(found: Sequence[Event], after: int, key: str) -> Iterator[bytes]:
+    """The server-sent events for those of `found` that match `key`, and for gaps.
+
+    Event numbers are consecutive, so a jump is a gap. `after` 0 starts at the oldest event without a gap.
+    """
     for event in found:
         if after and event.seq > after + 1:
-            yield _gap(Gap(after, event.seq))
+            yield _encode_gap(Gap(after, event.seq))
         after = event.seq
         if key in ("", event.key):
             body = answer(Event).model_validate(event).model_dump_json(by_alias=True)
             yield f"id: {event.seq}\ndata: {body}\n\n".encode()
 
 
-def _gap(gap: Gap) -> bytes:
+def _encode_gap(gap: Gap) -> bytes:
     return b"event: gap\ndata: " + msgspec.json.encode(gap) + b"\n\n"

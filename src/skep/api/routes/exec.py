@@ -30,6 +30,8 @@ _Variable = Annotated[str, msgspec.Meta(pattern="^[^=]+=")]
 
 
 class _Start(msgspec.Struct, tag="start", forbid_unknown_fields=True):
+    """The client's first message, with the command and its options."""
+
     command: tuple[str, ...] = ()
     tty: bool = False
     stdin: bool = False
@@ -41,12 +43,14 @@ class _Start(msgspec.Struct, tag="start", forbid_unknown_fields=True):
 
 
 class _Resize(msgspec.Struct, tag="resize", forbid_unknown_fields=True):
+    """The message that the client's terminal has a new size."""
+
     rows: _Size
     columns: _Size
 
 
 class _Eof(msgspec.Struct, tag="eof", forbid_unknown_fields=True):
-    pass
+    """The message that the client's input has ended."""
 
 
 _Control = _Start | _Resize | _Eof
@@ -67,7 +71,10 @@ def exec_router(sessions: ExecSessions) -> APIRouter:
 
 
 async def _serve(sessions: ExecSessions, socket: WebSocket) -> None:
-    """Errors are sent as messages, because a browser cannot read the response to a failed handshake."""
+    """Run one session on a WebSocket.
+
+    Errors are sent as messages, because a browser cannot read the response to a failed handshake.
+    """
     with suppress(WebSocketDisconnect, OSError):
         await socket.accept()
         try:
@@ -103,6 +110,7 @@ async def _read_request(socket: WebSocket) -> ExecRequest:
 
 
 async def _receive(socket: WebSocket) -> bytes | _Control:
+    """The client's next message: bytes for stdin, or a control message. Raises DisconnectedError at the end."""
     message = await socket.receive()
     if message["type"] == "websocket.disconnect":
         raise _disconnected(socket)

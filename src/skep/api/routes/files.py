@@ -26,14 +26,14 @@ Large = Annotated[bool, Query(description="`true` allows a body of 16 MiB, for t
 """`BodyLimit` acts on this parameter, before the route runs."""
 
 
-def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> APIRouter:
+def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> APIRouter:
     """POST /v1/apply, /plan, /check and /delete."""
     router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
-        files = await reading.read(_texts(body.files))
-        generations = {one.key: one.generation for one in body.if_generations}
+        files = await parser.read(_texts(body.files))
+        generations = {required.key: required.generation for required in body.if_generations}
         options = ApplyOptions(
             _kind(body.kind),
             body.adopt,
@@ -55,16 +55,16 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
             cached_images=body.cached_images,
             no_backup=body.no_backup,
         )
-        return await dry_runs.plan(await reading.read(_texts(body.files)), options)
+        return await dry_runs.plan(await parser.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
     async def check(body: CheckBody, large: Large = False) -> tuple[str, ...]:
-        return await dry_runs.check(await reading.read(_texts(body.files)))
+        return await dry_runs.check(await parser.read(_texts(body.files)))
 
     @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
     async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
         check_orphan(body.orphan, cascade=body.cascade, dissolve=body.dissolve)
-        files = await reading.read(_texts(body.files))
+        files = await parser.read(_texts(body.files))
         by = Caller(who(request), body.why, body.if_generation)
         if body.orphan:
             return await commands.free_files(files, by)
@@ -76,7 +76,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
         if body.orphan:
             raise InvalidError([Fault("has no plan, because it removes nothing", "orphan")])
         request = DryRun("delete", body.if_generation, cascade=body.cascade, dissolve=body.dissolve)
-        return await dry_runs.of_delete(await reading.read(_texts(body.files)), request)
+        return await dry_runs.of_delete(await parser.read(_texts(body.files)), request)
 
     return router
 

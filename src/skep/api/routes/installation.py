@@ -34,7 +34,7 @@ class ServersBody(Body):
 
 
 class RepositoryBody(Body):
-    """As in the settings, but `secrets` has the content for each variable, in Base64."""
+    """A backup repository as in the settings, but `secrets` has the content for each variable, in Base64."""
 
     url: str = ""
     env: dict[str, str] = Field(default_factory=dict)
@@ -43,7 +43,10 @@ class RepositoryBody(Body):
 
 
 class RepositoriesBody(Body):
-    """All repositories of the installation, by name. Without `mayCreate`, one that does not exist fails."""
+    """The backup repositories of the installation, all of them, by name.
+
+    Without `mayCreate`, one that does not exist fails.
+    """
 
     repositories: dict[str, RepositoryBody]
     may_create: bool = True
@@ -54,7 +57,9 @@ class RepositoriesBody(Body):
 
 
 class RebuildBody(Body):
-    """`files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored.
+    """A request to prepare stacks for a restore from their backups.
+
+    `files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored.
 
     Backups after the wall time `atSeconds` do not count.
     """

@@ -17,10 +17,13 @@ from skep.model.errors import UnavailableError
 from skep.model.leadership import LeaderView
 
 TAKE_S = 20.0
-"""Longer than the longest lease, in case the leader has crashed, and shorter than the clients' timeout."""
+"""The timeout for taking the lead.
+
+Longer than the longest lease, in case the leader has crashed, and shorter than the clients' timeout.
+"""
 
 ASK_AGAIN_S = 1.0
-"""A server that wins the lease clears all requests to lead."""
+"""The interval between requests to lead. A server that wins the lease clears all requests to lead."""
 
 POLL_S = 0.05
 
@@ -46,7 +49,9 @@ def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRout
     @router.get("", response_model=answer(LeaderView), operation_id="leader")
     async def leader(request: Request) -> LeaderView:
         """Show which server leads, as this server sees it. A follower also checks that it can reach the leader."""
-        return with_setup(await probed() if probed and not request.scope["state"].get("is_forwarded") else view())
+        if probed and not request.scope["state"].get("is_forwarded"):
+            return with_setup(await probed())
+        return with_setup(view())
 
     @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
@@ -63,7 +68,7 @@ def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRout
 
 
 def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
-    """Returns a function that gives the view with `leader_error`."""
+    """Make a function that returns the view with `leader_error`: why this follower cannot reach the leader."""
     keys = PeerKeys(leadership)
 
     async def probed() -> LeaderView:
@@ -73,12 +78,14 @@ def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
         await keys.update()
         fault = await probe(before.address, keys.client, before.server, PROBE_S)
         view = leadership.view()
-        return replace(view, leader_error=fault) if (view.term, view.leader) == (before.term, before.leader) else view
+        is_same_leader = (view.term, view.leader) == (before.term, before.leader)
+        return replace(view, leader_error=fault) if is_same_leader else view
 
     return probed
 
 
 async def _take(leadership: Leadership) -> bool:
+    """Ask to lead until this server does, and return True. Raises UnavailableError after TAKE_S."""
     try:
         async with asyncio.timeout(TAKE_S):
             clock_s = asyncio.get_running_loop().time

@@ -25,14 +25,17 @@ _DESCRIPTIONS: dict[Verb, str] = {
 
 
 class LifecycleBody(Body):
-    """why and ifGeneration work as in apply."""
+    """A request to restart, stop or start a workload. why and ifGeneration work as in apply."""
 
     why: Why = ""
     if_generation: IfGeneration = None
 
 
 class StackLifecycleBody(LifecycleBody):
-    """services: their short or full names; defaults to the whole stack. why and ifGeneration work as in apply."""
+    """A request to restart, stop or start a stack or some of its services.
+
+    services: their short or full names; defaults to the whole stack. why and ifGeneration work as in apply.
+    """
 
     services: Annotated[
         list[Annotated[str, Field(max_length=NAME_MAX)]], Field(max_length=SERVICES_MAX, fail_fast=True)
@@ -52,6 +55,7 @@ def lifecycle_router(lifecycle: Lifecycle, kind: Kind) -> APIRouter:
         async def plan(name: str, body: LifecycleBody) -> tuple[PlanView, ...]:
             return await lifecycle.plan(verb, Key(kind, name), _services(body), body.if_generation)
 
+        # FastAPI takes the body's schema from the signature, so stacks need functions of their own.
         async def act_on_stack(name: str, body: StackLifecycleBody, request: Request) -> tuple[ChangeView, ...]:
             return await act(name, body, request)
 

@@ -68,7 +68,7 @@ def logs_router(workload_logs: WorkloadLogs, previous_logs: PreviousLogs) -> API
 def log_options(tail: int | None, since: str, follow: bool, **selections: bool) -> LogOptions:
     """Validate the query of a log request. The `selections` exclude each other, and `follow`."""
     given = [name for name, is_given in {"follow": follow, **selections}.items() if is_given]
-    if given[1:]:
+    if len(given) > 1:
         raise InvalidError([Fault(f"cannot be combined with {given[0]}", given[1])])
     if not re.fullmatch(UNIX_TIME, since):
         raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
@@ -84,7 +84,10 @@ async def log_response(request: Request, opening: Coroutine[Any, Any, LogStream]
 
 
 class _LogResponse(StreamingResponse):
-    """Closes the stream as soon as the client disconnects. Starlette leaves that to the garbage collector."""
+    """A response that closes its log stream as soon as the client disconnects.
+
+    Starlette leaves that to the garbage collector.
+    """
 
     media_type = "text/event-stream"
 
@@ -100,7 +103,10 @@ class _LogResponse(StreamingResponse):
 
 
 async def _events(request: Request, stream: LogStream) -> AsyncIterator[bytes]:
-    """The next batch is read only after the last one was sent, so a slow client slows the readers down."""
+    """The server-sent events of a log stream.
+
+    The next batch is read only after the last one was sent, so a slow client slows the readers down.
+    """
     yield _event(b"sources", stream.sources)
     while not request.state.stop.is_set():
         batch = await until_stop(request, stream.read(HEARTBEAT_S))

@@ -24,10 +24,13 @@ Limit = Annotated[float, Field(ge=1, le=SECONDS_MAX)]
 
 
 class MaintainBody(Body):
-    """run: a command for root's shell on each host. reboot: never, if-required or always. timeoutSeconds,
+    """A request for a round of maintenance: one pass over the hosts of a Swarm.
+
+    run: a command for root's shell on each host. reboot: never, if-required or always. timeoutSeconds,
     rebootTimeoutSeconds: the time for the command, and for a host to return. nodes: any names of the nodes to maintain;
     defaults to all. ignore: nodes that are neither checked nor maintained. force: accept all outages. why: a reason,
-    shown in events."""
+    shown in events.
+    """
 
     run: str = ""
     reboot: Reboot = "never"
@@ -38,17 +41,21 @@ class MaintainBody(Body):
     force: bool = False
     why: Why = ""
 
-    def about(self, cluster: str, request: Request) -> RoundRequest:
+    def to_request(self, cluster: str, request: Request) -> RoundRequest:
         is_idle = not self.run and self.reboot == "never"
-        if fault := "is required unless the hosts are rebooted" if is_idle else command_fault(self.run):
+        fault = "is required unless the hosts are rebooted" if is_idle else command_fault(self.run)
+        if fault:
             raise InvalidError([Fault(fault, "run")])
         work = Work(self.run, self.reboot, self.timeout_s, self.reboot_timeout_s)
         return RoundRequest(cluster, work, who(request), self.why, tuple(self.nodes), tuple(self.ignore), self.force)
 
 
 class ResumeRoundBody(Body):
-    """ignore: further nodes that are neither checked nor maintained. force: go past the present obstacle, unless it is
-    the quorum. why: a reason, shown in events."""
+    """A request to continue a stopped round.
+
+    ignore: further nodes that are neither checked nor maintained. force: go past the present obstacle, unless it is
+    the quorum. why: a reason, shown in events.
+    """
 
     ignore: Names = Field(default_factory=list)
     force: bool = False
@@ -56,7 +63,10 @@ class ResumeRoundBody(Body):
 
 
 class CancelRoundBody(Body):
-    """force: activate the node at once, even if its command or reboot has not ended. why: a reason, shown in events."""
+    """A request to end a round.
+
+    force: activate the node at once, even if its command or reboot has not ended. why: a reason, shown in events.
+    """
 
     force: bool = False
     why: Why = ""
@@ -77,12 +87,12 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
     @router.post(path, operation_id="start_maintenance", status_code=201, **changes)
     async def maintain(name: ClusterName, body: MaintainBody, request: Request) -> Round:
         """Start a round. The response comes as soon as it is stored."""
-        return await rounds.start(body.about(name, request))
+        return await rounds.start(body.to_request(name, request))
 
     @router.post(f"{path}/plan", response_model=answer(RoundPlan), operation_id="plan_maintenance", responses=with_body)
     async def plan_maintenance(name: ClusterName, body: MaintainBody, request: Request) -> RoundPlan:
         """Show what a round would do. Logs in to the hosts, and changes nothing."""
-        return await rounds.plan(body.about(name, request))
+        return await rounds.plan(body.to_request(name, request))
 
     @router.post(f"{path}/resume", operation_id="resume_maintenance", **changes)
     async def resume_maintenance(name: ClusterName, request: Request, body: ResumeRoundBody | None = None) -> Round:

@@ -64,7 +64,7 @@ def metrics_router(plane: ControlPlane, leadership: Leadership | None) -> APIRou
 
 
 async def _sample(plane: ControlPlane) -> MetricsSample:
-    """A server that is not ready reports only on itself."""
+    """Collect the data for one scrape. A server that is not ready reports only on itself."""
     info = plane.server.info
     status = plane.status
     if not plane.is_ready():
@@ -72,29 +72,31 @@ async def _sample(plane: ControlPlane) -> MetricsSample:
     return MetricsSample(info, True, await status.views(None), await status.clusters(), await newest_event(status))
 
 
-def exposition(reading: MetricsSample) -> bytes:
+def exposition(sample: MetricsSample) -> bytes:
     """The text that Prometheus scrapes."""
     registry = CollectorRegistry()
-    registry.register(_Once(reading))
+    registry.register(_SampleCollector(sample))
     ProcessCollector(registry=registry)
     return generate_latest(registry)
 
 
-class _Once(Collector):
-    def __init__(self, reading: MetricsSample) -> None:
-        self._reading = reading
+class _SampleCollector(Collector):
+    """Presents one sample to prometheus_client."""
+
+    def __init__(self, sample: MetricsSample) -> None:
+        self._sample = sample
 
     def collect(self) -> Iterable[Metric]:
-        reading = self._reading
-        labels = {"version": reading.info.version, "controller": reading.info.controller}
+        sample = self._sample
+        labels = {"version": sample.info.version, "controller": sample.info.controller}
         yield InfoMetricFamily("skep_build", "Version and controller name of the server.", labels)
-        yield GaugeMetricFamily("skep_ready", "1 if this server is the active controller.", float(reading.ready))
-        if reading.leader:
-            yield from _of_leadership(reading.leader)
-        if reading.ready:
-            yield from _of_keys(reading.keys)
-            yield from _of_clusters(reading.clusters)
-            yield CounterMetricFamily("skep_events", "Events since the state directory was created.", reading.events)
+        yield GaugeMetricFamily("skep_ready", "1 if this server is the active controller.", float(sample.ready))
+        if sample.leader:
+            yield from _of_leadership(sample.leader)
+        if sample.ready:
+            yield from _of_keys(sample.keys)
+            yield from _of_clusters(sample.clusters)
+            yield CounterMetricFamily("skep_events", "Events since the state directory was created.", sample.events)
 
 
 def _of_leadership(view: LeaderView) -> Iterator[Metric]:
@@ -116,7 +118,7 @@ def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:
 
 
 def _ages(views: tuple[KeyView, ...]) -> Metric:
-    """An object that was never observed has no age."""
+    """The gauge of each object's observation age. An object that was never observed has no age."""
     gauge = GaugeMetricFamily(
         "skep_observation_age_seconds", "Time since the object was last observed.", labels=("kind", "name")
     )

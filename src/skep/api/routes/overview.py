@@ -18,7 +18,7 @@ from skep.model.errors import SkepError
 from skep.model.overview import Overview, OverviewChange, RemovedItems
 
 HEARTBEAT_S = 5.0
-"""Short, so that a screen soon notices a server that has stopped responding."""
+"""The interval between heartbeats. Short, so that a screen soon notices a server that has stopped responding."""
 
 _STREAM: dict[int | str, dict[str, Any]] = {
     200: {
@@ -37,9 +37,10 @@ class Encoder:
         self._turns = {Overview: asyncio.Lock(), OverviewChange: asyncio.Lock()}
 
     async def encode(self, overview: Overview) -> bytes:
-        parts = [msgspec.json.encode({"version": overview.version, "atSeconds": overview.at_s})[:-1]]
+        head = msgspec.json.encode({"version": overview.version, "atSeconds": overview.at_s})
+        parts = [head[:-1]]  # without the closing brace
         async with self._turns[type(overview)]:
-            for field in fields(RemovedItems):
+            for field in fields(RemovedItems):  # it has a field for each list of an overview
                 items = getattr(overview, field.name)
                 key = (type(overview), field.name)
                 if key not in self._texts or self._texts[key][0] is not items:
@@ -76,7 +77,10 @@ def overview_router(status: Status) -> APIRouter:
 
 
 async def _stream(request: Request, status: Status, encoder: Encoder, message: Overview | None) -> AsyncIterator[bytes]:
-    """Only the client's version is kept, so a slow client gets fewer and larger changes."""
+    """The server-sent events that begin with `message`.
+
+    Only the client's version is kept, so a slow client gets fewer and larger changes.
+    """
     version = ""
     while message is not None:
         if message.version == version:

@@ -16,7 +16,10 @@ from skep.model.errors import RefusedError
 
 
 class RevokeBody(Body):
-    """name: the name in the certificates, as events and the history show it."""
+    """A request to revoke all certificates of a name.
+
+    name: the name in the certificates, as events and the history show it.
+    """
 
     name: Annotated[str, Field(min_length=1, max_length=NAME_MAX)]
 

@@ -1,4 +1,7 @@
-"""The routes of runs and schedules. Viewers see neither a user's command nor its output: both may hold secrets."""
+"""The routes of runs and schedules. A *run* is one execution of a job that is copied from a workload.
+
+Viewers see neither a user's command nor its output: both may hold secrets.
+"""
 
 from typing import Annotated
 
@@ -27,21 +30,24 @@ COMMAND_BYTES_MAX = 128 * 1024
 
 
 class CancelBody(Body):
-    """why: a reason, shown in the history and in events."""
+    """A request to cancel a run. why: a reason, shown in the history and in events."""
 
     why: Why = ""
 
 
 class RunBody(CancelBody):
-    """command: replaces the workload's own. timeoutSeconds: the run's deadline; 0 selects the workload's timeout, or 6
+    """A request to run a workload once.
+
+    command: replaces the workload's own. timeoutSeconds: the run's deadline; 0 selects the workload's timeout, or 6
     hours for a command. shareVolumes: run even while a service or another run writes one of its volumes. why: a reason,
-    shown in the history and in events."""
+    shown in the history and in events.
+    """
 
     command: list[str] = Field(default_factory=list, max_length=10_000, fail_fast=True)
     timeout_s: Annotated[float, Field(ge=0, le=TIMEOUT_S_MAX)] = 0
     share_volumes: bool = False
 
-    def about(self, workload: str, request: Request) -> RunRequest:
+    def to_request(self, workload: str, request: Request) -> RunRequest:
         text = "".join(self.command)
         faults = {
             "must not begin with an empty word": self.command[:1] == [""],
@@ -63,7 +69,7 @@ class RunBody(CancelBody):
 def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
     """The routes below /v1/workloads/{name}/runs."""
     router = APIRouter(tags=["runs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    one = answer(Run)
+    single = answer(Run)
     with_body = problems(415, 502)
 
     @router.get("/{name}/runs", response_model=answers(Run), operation_id="list_runs", name="runs")
@@ -71,24 +77,25 @@ def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
         """List the active and the kept runs of a workload, newest first."""
         return [_shown(run, request) for run in await runs.listed(name)]
 
-    @router.post("/{name}/runs", response_model=one, status_code=201, operation_id="start_run", responses=with_body)
+    @router.post("/{name}/runs", response_model=single, status_code=201, operation_id="start_run", responses=with_body)
     async def start(name: str, request: Request, body: RunBody | None = None) -> Run | None:
         """Run the workload's command, or another one, once. The response comes as soon as the run is stored."""
-        return await runs.start((body or RunBody()).about(name, request))
+        return await runs.start((body or RunBody()).to_request(name, request))
 
     @router.post("/{name}/runs/plan", response_model=answer(RunPlanView), operation_id="plan_run", responses=with_body)
     async def plan(name: str, request: Request, body: RunBody | None = None) -> RunPlanView:
         """Show what a run would use, and whether it would be refused. Changes nothing."""
-        return await runs.plan((body or RunBody()).about(name, request))
+        return await runs.plan((body or RunBody()).to_request(name, request))
 
-    @router.get("/{name}/runs/{run}", response_model=one, operation_id="get_run", name="run")
+    @router.get("/{name}/runs/{run}", response_model=single, operation_id="get_run", name="run")
     async def get(
         name: str, run: str, request: Request, wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0
     ) -> Run:
         """Show one run. wait_s: wait up to this long for it to end."""
-        return _shown(await until_stop(request, runs.get(name, run, wait_s)) or await runs.get(name, run), request)
+        found = await until_stop(request, runs.get(name, run, wait_s))
+        return _shown(found or await runs.get(name, run), request)  # a shutdown ends the wait with the current state
 
-    @router.post("/{name}/runs/{run}/cancel", response_model=one, operation_id="cancel_run", responses=problems(415))
+    @router.post("/{name}/runs/{run}/cancel", response_model=single, operation_id="cancel_run", responses=problems(415))
     async def cancel(name: str, run: str, request: Request, body: CancelBody | None = None) -> Run:
         """Stop a run. It stays active until its containers have stopped. A run that has ended keeps its result."""
         return await runs.cancel(name, run, who(request), body.why if body else "")
@@ -130,4 +137,5 @@ def jobs_router(schedules: ScheduleViews) -> APIRouter:
 
 
 def _shown(run: Run, request: Request) -> Run:
+    """The run as this client may see it."""
     return run if may_change(request) else for_viewers(run)

@@ -18,7 +18,10 @@ from skep.model.views import ApplyOptions, Caller, ChangeView, PlanView
 
 
 class ServiceChangeBody(Body):
-    """name: as in the stack file. tag: replaces the tag and digest of its image. count: its replicas."""
+    """The change of one service.
+
+    name: as in the stack file. tag: replaces the tag and digest of its image. count: its replicas.
+    """
 
     name: Annotated[str, Field(max_length=FILE_NAME_MAX)]
     tag: Annotated[str, Field(max_length=FILE_NAME_MAX)] | None = None
@@ -34,7 +37,7 @@ class StackChangeBody(Body):
     cached_images: bool = False
 
     def changes(self) -> list[ServiceChange]:
-        return [ServiceChange(one.name, one.tag, one.count) for one in self.services]
+        return [ServiceChange(service.name, service.tag, service.count) for service in self.services]
 
 
 def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs: DryRuns) -> APIRouter:

@@ -1,4 +1,8 @@
-"""The routes that back whole stacks up, restore them and drill their sets."""
+"""The routes that back whole stacks up, restore them and drill their sets.
+
+A *set* is one backup of a stack, and a *drill* is a trial restore of a set into scratch volumes. Each backup,
+restore or drill is a *transfer*.
+"""
 
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar
@@ -27,8 +31,11 @@ NOT_READ = "reading a repository requires skep:admin, so only the last set is li
 
 
 class StackBackupBody(Body):
-    """repository: defaults to that of the stack's policy, or else the only one. why: a reason, shown in the history
-    and in events. force: go ahead although the plan has losses."""
+    """A request to back a stack up.
+
+    repository: defaults to that of the stack's policy, or else the only one. why: a reason, shown in the history
+    and in events. force: go ahead although the plan has losses.
+    """
 
     kind: ClassVar[StackTransferKind] = StackTransferKind.BACKUP
 
@@ -36,13 +43,16 @@ class StackBackupBody(Body):
     why: Why = ""
     force: bool = False
 
-    def about(self, stack: str, request: Request) -> StackTransferRequest:
+    def to_request(self, stack: str, request: Request) -> StackTransferRequest:
         return StackTransferRequest(self.kind, stack, who(request), self.why, self.repository, force=self.force)
 
 
 class StackDrillBody(StackBackupBody):
-    """atSeconds: take the newest set up to this Unix time. setId: take the set whose ID starts so. node: run on this
-    node. The other fields are as for a backup."""
+    """A request for a trial restore of a stack's set into scratch volumes.
+
+    atSeconds: take the newest set up to this Unix time. setId: take the set whose ID starts so. node: run on this
+    node. The other fields are as for a backup.
+    """
 
     kind = StackTransferKind.DRILL
 
@@ -50,27 +60,30 @@ class StackDrillBody(StackBackupBody):
     set_id: Name | None = None
     node: Name | None = None
 
-    def about(self, stack: str, request: Request) -> StackTransferRequest:
+    def to_request(self, stack: str, request: Request) -> StackTransferRequest:
         if self.at_s and self.set_id:
             raise InvalidError([Fault("cannot be combined with atSeconds", "setId")])
-        common = super().about(stack, request)
+        common = super().to_request(stack, request)
         return replace(common, at_s=self.at_s or 0.0, set_id=self.set_id or "", node=self.node or "")
 
 
 class StackRestoreBody(StackDrillBody):
-    """node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
-    snapshot of that data, which gives up the way back. The other fields are as for a drill."""
+    """A request to restore a stack from a set.
+
+    node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
+    snapshot of that data, which gives up the way back. The other fields are as for a drill.
+    """
 
     kind = StackTransferKind.RESTORE
 
     no_save: bool = False
 
-    def about(self, stack: str, request: Request) -> StackTransferRequest:
-        return replace(super().about(stack, request), no_save=self.no_save)
+    def to_request(self, stack: str, request: Request) -> StackTransferRequest:
+        return replace(super().to_request(stack, request), no_save=self.no_save)
 
 
 class StackCancelBody(Body):
-    """why: a reason, shown in the history and in events."""
+    """A request to cancel a stack's transfer. why: a reason, shown in the history and in events."""
 
     why: Why = ""
 
@@ -97,7 +110,8 @@ def sets_router(transfers: StackTransfers) -> APIRouter:
     ) -> StackTransfer:
         """Show one transfer, by its ID or as `latest`. wait_s: wait up to this long for it to end."""
         wanted = (name, transfer_id(transfer))
-        return await until_stop(request, transfers.get(*wanted, wait_s)) or await transfers.get(*wanted)
+        found = await until_stop(request, transfers.get(*wanted, wait_s))
+        return found or await transfers.get(*wanted)  # a shutdown ends the wait with the current state
 
     @router.post(
         "/{name}/transfers/{transfer}/cancel",
@@ -126,7 +140,7 @@ def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> 
     )
     async def start(name: str, request: Request, body: body_type | None = None) -> StackTransfer:
         """Start the transfer. The response comes as soon as it is stored. A plan with losses needs `force`."""
-        return await transfers.start((body or body_type()).about(name, request))
+        return await transfers.start((body or body_type()).to_request(name, request))
 
     @router.post(
         f"/{{name}}/{kind}/plan",
@@ -136,4 +150,4 @@ def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> 
     )
     async def plan(name: str, request: Request, body: body_type | None = None) -> StackTransferPlanView:
         """Show what the transfer would do. Changes nothing."""
-        return await transfers.plan((body or body_type()).about(name, request))
+        return await transfers.plan((body or body_type()).to_request(name, request))

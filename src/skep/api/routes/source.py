@@ -16,13 +16,13 @@ from skep.model.views import Caller
 
 
 class SourcePlanBody(Body):
-    """branch: defaults to the one that the source follows."""
+    """A request to preview a sync. branch: defaults to the one that the source follows."""
 
     branch: str | None = None
 
 
 class SourceBody(Body):
-    """why: a reason, shown in events."""
+    """A request to sync, pause or resume the source. why: a reason, shown in events."""
 
     why: Why = ""
 

@@ -91,7 +91,7 @@ class StackDeployBody(StackPlanBody):
 
 
 class ConfirmBody(Body):
-    """mark: the one that the stack was applied with."""
+    """A confirmation of a stack's deploy. mark: the one that the stack was applied with."""
 
     mark: Mark
 
@@ -208,9 +208,8 @@ def services_router(
         members = _select_services(await status.view(Key(Kind.STACK, name)), service)
         views: list[StackServiceView] = []
         for start in range(0, len(members), VIEWS_AT_ONCE):
-            views += await asyncio.gather(
-                *(_service_view(status, one) for one in members[start : start + VIEWS_AT_ONCE])
-            )
+            batch = members[start : start + VIEWS_AT_ONCE]
+            views += await asyncio.gather(*(_service_view(status, member) for member in batch))
         return views
 
     @router.get(
@@ -233,7 +232,7 @@ def services_router(
         as for a workload."""
         options = log_options(tail, since, follow, previous=previous)
         selected = _select_services(await status.view(Key(Kind.STACK, name)), service) if service else ()
-        workloads = partial(stacks.deployed, name, [one.id for one in selected])
+        workloads = partial(stacks.deployed, name, [member.id for member in selected])
         if previous:
             return await log_response(request, previous_logs.open(await workloads(), options, last_event_id))
         return await log_response(request, logs.open_several(workloads, options, last_event_id))
@@ -271,6 +270,7 @@ PARENTS_MAX = 32
 
 
 def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
+    """Read the stack files of a request. Returns the spec file to apply, and the stack that locates errors."""
     if body.directory and not posixpath.isabs(body.directory):
         raise InvalidError([Fault("must be an absolute path", "directory")])
     directory = body.directory or NO_DIRECTORY + "/_" * PARENTS_MAX
@@ -294,8 +294,12 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
 
 
 def _warnings(stack: Stack, plan: StackPlanView | None) -> tuple[Fault, ...]:
+    """The warnings about the stack files, given what the plan changes."""
     plan = plan or StackPlanView()
-    changes = (ServiceChange(one.name, one.change, [field.file_key for field in one.fields]) for one in plan.services)
+    changes = (
+        ServiceChange(service.name, service.change, [field.file_key for field in service.fields])
+        for service in plan.services
+    )
     return stack.warnings_for(changes, plain_engine=plan.plain_engine)
 
 
@@ -312,12 +316,13 @@ def _changed_positions(stack: Stack, plan: StackPlanView) -> tuple[PositionView,
     """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
     prefix = f"{stack.name}_"
     changes = ("created", "configured", "adopted", "rotated")
-    paths = [f"{one.kind}s.{one.name.removeprefix(prefix)}" for one in plan.objects if one.change in changes]
+    paths = [f"{item.kind}s.{item.name.removeprefix(prefix)}" for item in plan.objects if item.change in changes]
     for service in plan.services:
         if service.change in changes:
             path = f"services.{service.name.removeprefix(prefix)}"
-            paths += [f"{path}.{one.file_key}" for one in service.fields] or [path]
-    places = {(place.file, place.line) for place in (stack.locate(Fault("", path)) for path in paths) if place.line}
+            paths += [f"{path}.{field.file_key}" for field in service.fields] or [path]
+    located = (stack.locate(Fault("", path)) for path in paths)
+    places = {(place.file, place.line) for place in located if place.line}
     return tuple(PositionView(*place) for place in sorted(places))
 
 

@@ -1,4 +1,4 @@
-"""The state manager's routes, which never change (semantics.md W53)."""
+"""The routes of `swarm-cluster-state-manager`: POST /submit and GET /status. They never change (semantics.md W53)."""
 
 from typing import Any
 
@@ -50,7 +50,7 @@ class StatusBody(BaseModel):
     current_count: int
 
 
-def submit_router(commands: Commands, reading: FileParser) -> APIRouter:
+def submit_router(commands: Commands, parser: FileParser) -> APIRouter:
     """POST /submit."""
     router = APIRouter(tags=["reference"])
 
@@ -66,7 +66,7 @@ def submit_router(commands: Commands, reading: FileParser) -> APIRouter:
 
         resolve: resolve the image tag again, even if the spec is unchanged.
         """
-        files = await reading.read([(FILE, await _text(request))])
+        files = await parser.read([(FILE, await _text(request))])
         if files[0].documents > 1:
             raise InvalidError([Fault("the body contains more than one workload: submit one at a time")])
         (change,) = await commands.apply(files, Caller(who(request)), ApplyOptions(Kind.WORKLOAD, resolve=resolve))
@@ -77,7 +77,10 @@ def submit_router(commands: Commands, reading: FileParser) -> APIRouter:
 
 
 def reference_status_router(plane: ControlPlane, *, is_new_term: bool) -> APIRouter:
-    """Requests that have waited for a new leader arrive before its first observations, so they wait for those too."""
+    """GET /status.
+
+    Requests that have waited for a new leader arrive before its first observations, so they wait for those too.
+    """
     router = APIRouter(tags=["reference"])
     texts = Texts(reference_text)
 
@@ -86,6 +89,7 @@ def reference_status_router(plane: ControlPlane, *, is_new_term: bool) -> APIRou
         """List all workloads as indented JSON, in the state manager's format."""
         nonlocal is_new_term
         listed = await plane.status.listed(Kind.WORKLOAD)
+        # A negative age means that a workload was never observed.
         if is_new_term and min(listed.ages_s, default=0) < 0:
             listed = await plane.status.listed(Kind.WORKLOAD, fresh=True)
         if min(listed.ages_s, default=0) < 0 and not plane.is_ready():  # this format cannot say "unknown"

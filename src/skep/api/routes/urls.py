@@ -1,4 +1,4 @@
-"""The route with which `--wait` has the URLs of services probed."""
+"""The route that probes the URLs of services, for `--wait`."""
 
 from typing import Annotated
 

@@ -1,4 +1,4 @@
-"""The routes of the local volumes of Swarms."""
+"""The routes of the local volumes of Swarms. A *pin* keeps a volume's services on the node that has its data."""
 
 from typing import Annotated
 
@@ -14,7 +14,7 @@ from skep.controller.operations.volumes import Volumes
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 
 Name = Annotated[str, Field(min_length=1, max_length=255)]
-"""Not empty, because leaving a name out selects other data."""
+"""The name of a volume, node or snapshot. It must not be empty, because leaving a name out selects other data."""
 
 
 class VolumeBody(Body):
@@ -25,19 +25,25 @@ class VolumeBody(Body):
     force: bool = False
     dry_run: bool = False
 
-    def about(self, volume: str, request: Request) -> VolumeRequest:
+    def to_request(self, volume: str, request: Request) -> VolumeRequest:
         return VolumeRequest(volume, who(request), self.cluster, self.why, self.force, self.dry_run)
 
 
 class PinBody(VolumeBody):
-    """node: any name of the node; defaults to the one that has the volume. The other fields are as for a removal."""
+    """A request to pin a volume to a node.
+
+    node: any name of the node; defaults to the one that has the volume. The other fields are as for a removal.
+    """
 
     node: str = ""
 
 
 class RemovalBody(VolumeBody):
-    """node: delete only the old copy on this node. cluster: the volume's cluster; defaults to searching all. why: a
-    reason, shown in events. force: go ahead even if services lose data. dryRun: only report the plan."""
+    """A request to remove a volume.
+
+    node: delete only the old copy on this node. cluster: the volume's cluster; defaults to searching all. why: a
+    reason, shown in events. force: go ahead even if services lose data. dryRun: only report the plan.
+    """
 
     node: Name | None = None
 
@@ -57,12 +63,12 @@ def volumes_router(volumes: Volumes) -> APIRouter:
     async def pin(name: str, request: Request, body: PinBody | None = None) -> VolumeChangeView:
         """Keep a volume's services on its node, or name that node. Deletes no data."""
         body = body or PinBody()
-        return await volumes.pin(body.about(name, request), body.node)
+        return await volumes.pin(body.to_request(name, request), body.node)
 
     @router.post("/{name}/remove", response_model=change, operation_id="remove_volume", responses=with_body)
     async def remove(name: str, request: Request, body: RemovalBody | None = None) -> VolumeChangeView:
         """Give a volume's data up, and delete it on its node."""
         body = body or RemovalBody()
-        return await volumes.remove(body.about(name, request), body.node or "")
+        return await volumes.remove(body.to_request(name, request), body.node or "")
 
     return router
