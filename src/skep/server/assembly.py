@@ -62,8 +62,9 @@ class HostEngine:
 
 
 async def check_host(settings: Settings) -> HostEngine:
-    """A local engine is optional. NotFoundError is raised only if this server has machines on it, and no clusters.
+    """Find this host's engine, and check whether it can run machines.
 
+    A local engine is optional. NotFoundError is raised only if this server has machines on it, and no clusters.
     Raises RefusedError if another server manages this controller's machines.
     """
     if settings.installation and not has_machines(settings):  # its engine may be stopped, or not installed yet
@@ -107,18 +108,25 @@ def docker_instances(
 
 
 def engines_of(settings: Settings, fence: Fence = no_fence, ssh: Ssh | None = None) -> DockerEngines:
-    """This host's engine takes its TLS files from the environment, as the Docker CLI does."""
+    """The clients for all engines, with their TLS files and registry logins.
+
+    This host's engine takes its TLS files from the environment, as the Docker CLI does.
+    """
     home = home_or_root()
     given = settings.engine or os.environ.get("DOCKER_HOST", "")
     own = host_tls(os.environ, home) if given.startswith("tcp://") else None
-    tls = ({given: own} if own else {}) | dict(settings.tls())
-    tls |= {f"#{one.cluster}": one.files for one in settings.cluster_tls}
+    tls = {given: own} if own else {}
+    tls |= dict(settings.tls())
+    tls |= {f"#{entry.cluster}": entry.files for entry in settings.cluster_tls}
     access = Access(tls, _docker_folder(settings), ssh, fence=fence)
     return DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
 
 
 def _docker_folder(settings: Settings) -> Path:
-    """An installation's logins to registries replace those of the server's user."""
+    """The directory with Docker's config.json.
+
+    An installation's logins to registries replace those of the server's user.
+    """
     if settings.installation and settings.installation.has_logins:
         return settings.config.parent
     return docker_folder(os.environ, home_or_root())
@@ -134,7 +142,11 @@ def file_instances(settings: Settings) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class StoreAccess:
-    """A control plane's store. `fence` is set if other servers share it, and `host` if they may have machines."""
+    """A control plane's store, and what it needs if other servers share that store.
+
+    `fence` then raises once this server's term as the leader has ended. `host` is set if other servers may have
+    machines.
+    """
 
     store: Store
     secrets: StoredSecrets
@@ -144,7 +156,7 @@ class StoreAccess:
 
 
 def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> ControlPlane:
-    """Does no I/O. `stack` closes the connections."""
+    """Build a control plane with all its adapters. Does no I/O. `stack` closes the connections."""
     keys = MachineKeys(access.store, access.secrets.ssh_seed())
     is_installed = settings.installation is not None
     command = ("ssh", "-F", SSH_CONFIG) if is_installed else ("ssh",)
@@ -167,7 +179,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
     stack.push_async_callback(external.close)
     # A combo looks up its flavors in this registry, and handles nested combos itself.
     flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, external))
-    world = Dependencies(
+    dependencies = Dependencies(
         store=access.store,
         clock=clock,
         rng=random.SystemRandom(),
@@ -191,7 +203,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         source=_source(settings),
         server=_server(settings, host, engines, images),
     )
-    return ControlPlane(world, _options(settings, access.host))
+    return ControlPlane(dependencies, _options(settings, access.host))
 
 
 def _source(settings: Settings) -> GitSource | None:
@@ -203,7 +215,7 @@ def _source(settings: Settings) -> GitSource | None:
 
 
 def _server(settings: Settings, host: HostEngine, engines: DockerEngines, images: NodeImages | None) -> Server:
-    """`images` is None if this host has no engine."""
+    """The server's identity, and its function that builds images. `images` is None if this host has no engine."""
 
     async def build_image(which: ImageName) -> str:
         if images is None:
@@ -226,12 +238,15 @@ def _external_plugins(built_in: Sequence[str], fence: Fence) -> PluginFolder:
 
 
 def _node_endpoints(settings: Settings) -> dict[str, str]:
-    """A template that uses TLS files names its cluster, because two clusters may have one template."""
-    with_tls = {one.cluster for one in settings.cluster_tls}
+    """The template for the endpoints of nodes, by cluster.
+
+    A template that uses TLS files ends with `#CLUSTER`, because two clusters may have one template.
+    """
+    with_tls = {entry.cluster for entry in settings.cluster_tls}
     found = {}
-    for one in settings.node_endpoint:
-        uses_tls = one.cluster in with_tls and one.template.startswith(("tcp://", "https://"))
-        found[one.cluster] = f"{one.template}#{one.cluster}" if uses_tls else one.template
+    for endpoint in settings.node_endpoint:
+        uses_tls = endpoint.cluster in with_tls and endpoint.template.startswith(("tcp://", "https://"))
+        found[endpoint.cluster] = f"{endpoint.template}#{endpoint.cluster}" if uses_tls else endpoint.template
     return found
 
 

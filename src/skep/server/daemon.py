@@ -45,7 +45,7 @@ from skep.planner.maintenance.reports import left_behind
 from skep.planner.render.container_spec import is_task
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
-from skep.ports import Engine, Engines, Store, no_fence
+from skep.ports import Engine, Engines, Fence, Store, no_fence
 from skep.server.assembly import (
     HostEngine,
     StoreAccess,
@@ -67,12 +67,12 @@ from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
 from skep.system.clock import SystemClock
 from skep.system.logs import Line, configure, log
 
-DISPLACED_LOOK_S = 1.0
+STATE_DIR_CHECK_S = 1.0
 """How often to check that the state directory still exists. The check is local and cheap."""
 
 
 def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_with: str = "--state-dir") -> None:
-    """Runs until SIGTERM or SIGINT. Raises SkepError, or a group of them, on failure.
+    """Run a server until SIGTERM or SIGINT. Raises SkepError, or a group of them, on failure.
 
     `reword` rewrites log lines. `state_dir_with` names the flag or variable for the state directory in errors.
     """
@@ -84,15 +84,19 @@ def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_w
         while asyncio.run(_serve(settings, state_dir_with)):
             log.info("restarting")
     except Exception as error:
-        for bug in (one for one in leaves(error) if not isinstance(one, SkepError)):
-            log.error("stopped after an unexpected error", exc_info=bug)  # a second run may not repeat it
+        for leaf in leaves(error):
+            if not isinstance(leaf, SkepError):
+                log.error("stopped after an unexpected error", exc_info=leaf)  # a second run may not repeat it
         raise
     # Everything is closed. Skipping the garbage collection at exit saves 0.4 s of CPU.
     gc.freeze()
 
 
 OPEN_FILES = 8192
-"""Each followed container takes a connection. The usual limit of 1,024 would leave none for reconciling."""
+"""The limit on open files that the server asks for.
+
+Each followed container takes a connection. The usual limit of 1,024 would leave none for reconciling.
+"""
 
 
 def _raise_open_files_limit() -> None:
@@ -138,7 +142,7 @@ def _reloading_on_hangup(certificates: Certificates | None) -> Iterator[None]:
     def reload() -> None:
         log.info("received SIGHUP: only TLS files are reloaded; changed settings need a restart")
         if certificates:
-            certificates.look()
+            certificates.reload()
 
     loop = asyncio.get_running_loop()
     signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(reload))
@@ -155,12 +159,15 @@ async def _serve_alone(
     certificates: Certificates | None,
     stop: asyncio.Event,
 ) -> bool:
+    """Serve as the only server of a SQLite store. Returns True if the state directory was removed or replaced."""
     await require_open(store)
     if await store.get(SERVERS_PATH):  # a single server may change its settings
         await store.delete(SERVERS_PATH)
     host = await check_host(settings)
     secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
-    plane = assemble(settings, stack, host, StoreAccess(store, secrets, await _host_among_homes(settings, store)))
+    plane = assemble(
+        settings, stack, host, StoreAccess(store, secrets, await _host_if_groups_live_elsewhere(settings, store))
+    )
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
         core = group.create_task(plane.run(f"{settings.controller} {os.getpid()}"), name="core")
@@ -183,7 +190,7 @@ async def _serve_alone(
     return is_displaced
 
 
-async def _host_among_homes(settings: Settings, store: Store) -> Host | None:
+async def _host_if_groups_live_elsewhere(settings: Settings, store: Store) -> Host | None:
     """This server's host, if the store is a copy with groups that live on another one. Those groups are held."""
     homes = {decode(Home, stored.value).host.id for stored in await store.list(HOMES_PATH)}
     host = Host(host_id(settings.state_dir), settings.server_name) if homes else None
@@ -200,7 +207,7 @@ async def _serve_shared(
     stack.push_async_callback(gateway.close)
     api = RevocationGuard(gateway, server.revocations)
     peer_server = PeerServer(settings.peer_listen, api, server)
-    peer_server.met = server.peers.meet
+    peer_server.on_introduction = server.peers.meet
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
         group.create_task(peer_server.serve(stop), name="peers")
@@ -217,19 +224,19 @@ async def _watch_store(store: SqliteStore, stop: asyncio.Event) -> None:
     After a failed write, it also finds out when the disk has room again.
     """
     while not (why := store.displaced()):  # no event signals an unlinked file
-        await asyncio.sleep(DISPLACED_LOOK_S)
+        await asyncio.sleep(STATE_DIR_CHECK_S)
         if store.write_failure:
             await store.retry_writing()
     log.error(why)
-    await asyncio.sleep(DISPLACED_LOOK_S)  # let the removal or replacement finish
+    await asyncio.sleep(STATE_DIR_CHECK_S)  # let the removal or replacement finish
     stop.set()
 
 
 def _check_client_certificates(settings: Settings) -> None:
     """Raises RefusedError if a cluster's certificate is not valid for clients."""
-    for one in settings.cluster_tls:
-        if one.endpoints and one.files.cert:
-            check_for_clients(one.cluster, one.files.cert)
+    for tls in settings.cluster_tls:
+        if tls.endpoints and tls.files.cert:
+            check_for_clients(tls.cluster, tls.files.cert)
 
 
 def _certificates(settings: Settings) -> Certificates | None:
@@ -280,10 +287,13 @@ def _notify_ready() -> None:
 
 async def _tear_down(settings: Settings) -> tuple[str, ...]:
     async with AsyncExitStack() as stack:
-        is_shared = settings.store.kind != "sqlite"
-        store, fence = (
-            await hold_for_teardown(settings, stack) if is_shared else (open_sqlite(settings, stack), no_fence)
-        )
+        store: Store
+        fence: Fence
+        if settings.store.kind == "sqlite":
+            store = open_sqlite(settings, stack)
+            fence = no_fence
+        else:
+            store, fence = await hold_for_teardown(settings, stack)
         await require_open(store)
         engines = engines_of(settings, fence)
         stack.push_async_callback(engines.close)
@@ -294,10 +304,11 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         static = StaticClusters(settings.clusters, engines, clock, lambda name: None)
         objects = await remove_all_objects(store, static, engines, clock)
         files = await FileInstances(file_instances(settings)).remove_everything()
-        removed = (*workloads, *objects, *await _remove_machines(settings, engines, host), *files)
+        machines = await _remove_machines(settings, engines, host)
+        removed = (*workloads, *objects, *machines, *files)
         hosts = Counter(decode(HostRecord, stored.value).group for stored in await store.list(host_path()))
-        rounds = await _open_rounds(store)
-        await write_all(store, dict.fromkeys(await documents_of(store)))
+        rounds = await _unfinished_rounds(store)
+        await write_all(store, dict.fromkeys(await documents_of(store)))  # None deletes a document
     return (
         *removed,
         *rounds,
@@ -305,8 +316,8 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
     )
 
 
-async def _open_rounds(store: Store) -> list[str]:
-    """Nobody will activate their nodes."""
+async def _unfinished_rounds(store: Store) -> list[str]:
+    """Describe the unfinished rounds of maintenance, because nobody will activate their nodes."""
     found = []
     for stored in await store.list(MAINTENANCE_PATH):
         with suppress(RefusedError):
@@ -316,7 +327,7 @@ async def _open_rounds(store: Store) -> list[str]:
 
 
 async def _host_with_machines(settings: Settings) -> HostEngine | None:
-    """None if this host cannot have machines. Raises RefusedError if another server manages them."""
+    """This host's engine, or None if it cannot have machines. Raises RefusedError if another server manages them."""
     try:
         host = await check_host(settings)
     except NotFoundError:
@@ -325,9 +336,12 @@ async def _host_with_machines(settings: Settings) -> HostEngine | None:
 
 
 async def _refuse_other_servers(settings: Settings, store: Store, engines: Engines, host: HostEngine | None) -> None:
+    """Raise RefusedError if a running server with another store manages objects of this controller."""
     endpoints = [endpoint for cluster in settings.clusters for endpoint in cluster.endpoints]
-    reached = [engines.engine(one) for one in dict.fromkeys([*endpoints, *([host.endpoint] if host else [])])]
-    await asyncio.gather(*map(_kind, reached))
+    if host:
+        endpoints.append(host.endpoint)
+    reached = [engines.engine(endpoint) for endpoint in dict.fromkeys(endpoints)]
+    await asyncio.gather(*map(_kind, reached))  # raises if an engine is unreachable
     own = {uid for document in await SpecCatalog(store, history=0).list() for uid in (document.uid, *document.lives)}
     await refuse_running_owners(reached, settings.controller, own, SystemClock())
 
@@ -357,6 +371,7 @@ async def remove_workloads(clusters: Sequence[StaticCluster], engines: Engines, 
 
 
 async def _kind(engine: Engine) -> ClusterKind:
+    """The kind of an engine's cluster. If it is unreachable, the error says that nothing was removed."""
     try:
         return kind_of(await engine.info())
     except UnavailableError as error:
@@ -369,13 +384,19 @@ async def _kind(engine: Engine) -> ClusterKind:
 async def _remove_containers(engine: Engine, controller: str) -> list[str]:
     """Removes the containers of workloads and runs, not machines."""
     listed = await engine.containers({CONTROLLER_LABEL: controller})
-    ours = [one for one in listed if {WORKLOAD_LABEL, RUN_LABEL} & one.labels.keys() and not is_task(one)]
-    await asyncio.gather(*(engine.remove_container(one.id, keep_volumes=NAMESPACE_LABEL in one.labels) for one in ours))
+    labelled = [container for container in listed if {WORKLOAD_LABEL, RUN_LABEL} & container.labels.keys()]
+    ours = [container for container in labelled if not is_task(container)]
+    await asyncio.gather(
+        *(engine.remove_container(container.id, keep_volumes=NAMESPACE_LABEL in container.labels) for container in ours)
+    )
     return [f"container {container.name} on {engine.endpoint}" for container in ours]
 
 
 async def _remove_services(engine: Engine, controller: str) -> list[str]:
-    """Called for each manager in turn. Later managers of the same Swarm find nothing left."""
+    """Remove the services of workloads and runs.
+
+    Called for each manager in turn. Later managers of the same Swarm find nothing left.
+    """
     listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
     ours = [service for service in listed if {WORKLOAD_LABEL, RUN_LABEL} & service.labels.keys()]
     await asyncio.gather(*(send_removal(engine, service, SystemClock()) for service in ours))
@@ -395,29 +416,36 @@ async def _remove_services(engine: Engine, controller: str) -> list[str]:
 # while the process is busy.
 
 WHOLE_EVERY_S = 3600.0
-"""A pause of a second with ten thousand workloads, of milliseconds with a hundred."""
+"""The interval between collections of all objects. One takes a second with ten thousand workloads, and milliseconds
+with a hundred.
+"""
 
 
 class Freezer:
-    """A callback of the collector (`gc.callbacks`). `now_s` is monotonic."""
+    """Freezes the survivors of each full collection, and unfreezes everything once in WHOLE_EVERY_S.
+
+    It is a callback of the collector (`gc.callbacks`). `now_s` is monotonic.
+    """
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._whole_at_s = now_s() + WHOLE_EVERY_S
+        self._unfreeze_at_s = now_s() + WHOLE_EVERY_S
 
     def __call__(self, phase: str, info: Mapping[str, int]) -> None:
         if phase != "stop" or info["generation"] != 2:
             return
-        if self._now_s() < self._whole_at_s:
+        if self._now_s() < self._unfreeze_at_s:
             gc.freeze()
             return
-        self._whole_at_s = self._now_s() + WHOLE_EVERY_S
+        self._unfreeze_at_s = self._now_s() + WHOLE_EVERY_S
         gc.unfreeze()
 
 
 STEP_S = 0.1
+"""The interval between collections while busy. After 200 reconciles of 8 objects each, one takes under a millisecond.
+"""
 IDLE_STEP_S = 1.0
-"""Intervals when busy and idle. Collecting after 200 reconciles of 8 objects each takes under a millisecond."""
+"""The interval between checks of the CPU use while idle."""
 
 BUSY = 0.1
 """The share of a core that counts as busy. Below it, Python's own trigger is enough."""

@@ -12,7 +12,10 @@ T = TypeVar("T")
 
 
 class LocalDocument(Generic[T]):
-    """`value` is `empty` if the file is missing or damaged. After a failed write, it lasts only in memory."""
+    """A value that is kept in a JSON file. I/O errors are logged, and never raised.
+
+    `value` is `empty` if the file is missing or damaged. After a failed write, it lasts only in memory.
+    """
 
     def __init__(self, path: Path, kind: type[T], empty: T) -> None:
         self._path = path

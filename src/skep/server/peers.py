@@ -18,14 +18,14 @@ from skep.specs.endpoints import listen_address
 PEERS_FILE = "peers.json"
 
 PEERS_MAX = 16
-"""The addresses that were met last. Servers in containers get a new one at each start."""
+"""Only this many of the newest addresses are kept. Servers in containers get a new one at each start."""
 
-ANSWER_S = 5.0
+REPLY_TIMEOUT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class _KnownPeers:
-    """`secret` is a copy of that in the `store`, for a server that starts without it."""
+    """The content of PEERS_FILE. `secret` is a copy of that in the `store`, for a server that starts without it."""
 
     store: str
     secret: bytes | None = field(default=None, repr=False)
@@ -33,24 +33,26 @@ class _KnownPeers:
 
 
 class Peers:
-    """`address` is this server's own."""
+    """The other servers that this one knows, kept in the state directory. `address` is this server's own."""
 
     def __init__(self, leadership: Leadership, address: str, state_dir: Path) -> None:
         self._leadership = leadership
         self._address = address
-        nobody = _KnownPeers(leadership.view().store)
-        self._known = LocalDocument(state_dir / PEERS_FILE, _KnownPeers, nobody)
-        if self._known.value.store != nobody.store:
-            self._known.set(nobody)
+        no_peers = _KnownPeers(leadership.view().store)
+        self._known = LocalDocument(state_dir / PEERS_FILE, _KnownPeers, no_peers)
+        if self._known.value.store != no_peers.store:
+            self._known.set(no_peers)
         self._keys = PeerKeys(self)
         self._introduced_in_term: int | None = None
 
     async def peer_secret(self) -> bytes | None:
+        """The servers' secret from the store, or else the copy in the state directory."""
         if secret := await self._leadership.peer_secret():
             self._known.set(replace(self._known.value, secret=secret))
         return self._known.value.secret
 
     def meet(self, address: str) -> None:
+        """Remember another server's peer address."""
         known = self._known.value
         if address not in ("", self._address, *known.addresses):
             self._known.set(replace(known, addresses=(*known.addresses, address)[-PEERS_MAX:]))
@@ -71,9 +73,9 @@ class Peers:
         """Ask the installed server on this host, which has the same port as this one."""
         await self._keys.update()
         address = shown_address(host, listen_address(self._address)[1])
-        return await setup_of(address, self._keys.client, self._address, ANSWER_S)
+        return await setup_of(address, self._keys.client, self._address, REPLY_TIMEOUT_S)
 
     async def _knows_leader(self, address: str) -> bool:
-        leader = await leader_known_to(address, self._keys.client, self._address, ANSWER_S)
+        leader = await leader_known_to(address, self._keys.client, self._address, REPLY_TIMEOUT_S)
         self.meet(leader)
         return bool(leader)

@@ -36,7 +36,12 @@ FIRST_CONTACT_S = 3.0
 
 
 class SharedServer:
-    """Implements api.leadership.Leadership."""
+    """A server that takes part in the election, and always has one control plane. Implements
+    `api.leadership.Leadership`.
+
+    The leader's plane acts for one *term*: this server's time as the holder of the lease. A follower's plane is
+    passive: it reads from the local copy of the store, and its writes fail.
+    """
 
     def __init__(self, settings: Settings, store: SharedStore, engine: HostEngine, me: Candidate) -> None:
         self._settings = settings
@@ -54,14 +59,17 @@ class SharedServer:
 
     @classmethod
     async def join(cls, settings: Settings, stack: AsyncExitStack) -> "SharedServer":
-        """Raises RefusedError if the store refuses this server. An unreachable store is no error: it may return."""
+        """Open the shared store, and create a server for it.
+
+        Raises RefusedError if the store refuses this server. An unreachable store is no error: it may return.
+        """
         store = open_shared(settings, stack)
         engine = await _host_engine(settings)
         with suppress(UnavailableError, TimeoutError):
             async with asyncio.timeout(FIRST_CONTACT_S):
                 await store.refresh()
             await require_open(store)
-            await _other_clusters(settings, store)
+            await _differing_clusters(settings, store)
         me = Candidate(settings.server_name, await asyncio.to_thread(advertised, settings), secrets.token_hex(8))
         log.info("sharing the store", store=str(settings.store), server=me.name, advertise=me.address)
         server = cls(settings, store, engine, me)
@@ -117,19 +125,19 @@ class SharedServer:
     # --- Control planes
 
     async def _lead(self, term: Term) -> None:
-        """Starts afresh from the store, exactly as after a restart."""
+        """Run a new control plane for one term. It starts from the store, exactly as after a restart."""
         store = TermStore(self._store, term)
         await require_open(store)
-        await _other_clusters(self._settings, store)
-        if self._election.went_back:
+        await _differing_clusters(self._settings, store)
+        if self._election.went_back:  # the store has returned to an older state
             await store.put(RESTORED_PATH, b"1")
             self._election.went_back = False
-        await store.put(SERVERS_PATH, encode(_agreed(self._settings)))
+        await store.put(SERVERS_PATH, encode(_shared_settings(self._settings)))
         if await self.peer_secret() is None:
             await store.put(PEERS_DOCUMENT, secrets.token_bytes(KEY_BYTES), version=0)
-        keyed = await StoredSecrets.of(store, self._settings.state_dir / KEY_FILE)
+        stored_secrets = await StoredSecrets.of(store, self._settings.state_dir / KEY_FILE)
         connections = AsyncExitStack()
-        plane = self._assemble(connections, term, keyed)
+        plane = self._assemble(connections, term, stored_secrets)
         await self._switch(plane, connections, has_led=True)
         announcing = asyncio.create_task(self._announce(plane, term))
         try:
@@ -138,55 +146,71 @@ class SharedServer:
             announcing.cancel()
 
     async def _announce(self, plane: ControlPlane, term: Term) -> None:
-        """Events continue the stored numbering, so this one waits until the control plane has loaded them."""
+        """Record the change of leader as an event.
+
+        Events continue the stored numbering, so this one waits until the control plane has loaded them.
+        """
         name = self._host.name
         before = self._last_leader
         self._last_leader = name
         await plane.ready.wait()
-        after = " again" if before == name else f" instead of {before}" if before else ""
+        if before == name:
+            after = " again"
+        elif before:
+            after = f" instead of {before}"
+        else:
+            after = ""
         await plane.event_log.announce(f"server/{name}", "LeaderChanged", f"{name} leads{after}, in term {term.number}")
 
     async def _follow(self) -> Never:
         """Rebuilds a follower's control plane whenever a leader comes or goes, so that it starts from current data."""
         election = self._election
-        shown = None
-        checked = None
+        built_for = None
+        checked_settings = None
         while True:
-            if checked != (agreed := await self._stored(SERVERS_PATH)):
-                checked = agreed
-                if differing := await _other_clusters(self._settings, self._store):
+            leader_settings = await self._stored(SERVERS_PATH)
+            if leader_settings != checked_settings:
+                checked_settings = leader_settings
+                if differing := await _differing_clusters(self._settings, self._store):
                     log.warning("this server and the leader have different clusters", only_on_one=", ".join(differing))
             if (holder := election.lease.holder) and holder != election.me:
                 self._last_leader = holder.name
-            now = (election.lease.term, election.leader(), await self._stored(KEY_DOCUMENT))
-            if now != shown and self._is_follower():
+            term = election.lease.term
+            leader = election.leader()
+            key = await self._stored(KEY_DOCUMENT)
+            if (term, leader, key) != built_for and self._is_follower():
                 with suppress(SkepError):  # the store is not loaded yet
-                    await self._stand_by(now[2])
-                    shown = now
+                    await self._switch_to_passive_plane(key)
+                    built_for = (term, leader, key)
             await self._clock.sleep(POLL_S)
 
     def _is_follower(self) -> bool:
-        """A former leader keeps its observations until another server leads."""
+        """Whether this server should have a passive control plane.
+
+        A former leader keeps its observations until another server leads.
+        """
         is_replaced = self._election.lease.holder not in (None, self._election.me)
         return not self._election.is_leading() and (is_replaced or not self._has_led)
 
-    async def _stand_by(self, key: bytes | None) -> None:
+    async def _switch_to_passive_plane(self, key: bytes | None) -> None:
         connections = AsyncExitStack()
         plane = self._assemble(connections, self._no_term(), StoredSecrets(key) if key else _unknown_secrets())
         await plane.stand_by()
         if self._is_follower():
             await self._switch(plane, connections, has_led=False)
 
-    def _assemble(self, connections: AsyncExitStack, term: Term, keyed: StoredSecrets) -> ControlPlane:
-        access = StoreAccess(TermStore(self._store, term), keyed, self._host, term.check, self.peers.ask)
+    def _assemble(self, connections: AsyncExitStack, term: Term, stored_secrets: StoredSecrets) -> ControlPlane:
+        access = StoreAccess(TermStore(self._store, term), stored_secrets, self._host, term.check, self.peers.ask)
         return assemble(self._settings, connections, self._engine, access)
 
     def _no_term(self) -> Term:
+        """A term that has already ended, so that a follower's control plane can change nothing."""
         term = Term(0, self._clock, 0.0)
         term.end("it is a follower")
         return term
 
     async def _switch(self, plane: ControlPlane, connections: AsyncExitStack, *, has_led: bool) -> None:
+        """Make `plane` the current control plane, and close the connections of the previous one."""
         before = self._connections
         self._connections = connections
         if self._has_led:
@@ -199,6 +223,7 @@ class SharedServer:
         await self._connections.aclose()
 
     async def _stored(self, key: str) -> bytes | None:
+        """A document's value, or None if it is missing or the store is unavailable."""
         try:
             stored = await self._store.get(key)
         except UnavailableError:
@@ -207,7 +232,10 @@ class SharedServer:
 
 
 async def _host_engine(settings: Settings) -> HostEngine:
-    """A failing engine may be the way to the store. The server must start all the same, or it could not alert."""
+    """Check this host's engine, like `check_host`.
+
+    A failing engine may be the way to the store. The server must start all the same, or it could not alert.
+    """
     try:
         return await check_host(settings)
     except UnavailableError as error:
@@ -216,17 +244,18 @@ async def _host_engine(settings: Settings) -> HostEngine:
         return HostEngine("", error=NotFoundError(f"restart the server, whose engine failed at its start: {error}"))
 
 
-def _agreed(settings: Settings) -> ServerSettings:
-    return ServerSettings(settings.controller, tuple(sorted(one.name for one in settings.clusters)))
+def _shared_settings(settings: Settings) -> ServerSettings:
+    """This server's values of the settings on which all servers must agree."""
+    return ServerSettings(settings.controller, tuple(sorted(cluster.name for cluster in settings.clusters)))
 
 
-async def _other_clusters(settings: Settings, store: Store) -> list[str]:
+async def _differing_clusters(settings: Settings, store: Store) -> list[str]:
     """The clusters that only this server or only the last leader has. They may differ while a new one is rolled out.
 
     Raises RefusedError for another controller name, under which this server would create everything a second time.
     """
     stored = await store.get(SERVERS_PATH)
-    own = _agreed(settings)
+    own = _shared_settings(settings)
     others = decode(ServerSettings, stored.value) if stored else own
     if others.controller != own.controller:
         raise RefusedError(
@@ -237,7 +266,7 @@ async def _other_clusters(settings: Settings, store: Store) -> list[str]:
 
 
 def _unknown_secrets() -> StoredSecrets:
-    """For a store that no leader has written to, which holds nothing to hash."""
+    """Secrets with a throwaway key, for a store that no leader has written to. It holds nothing to hash."""
     return StoredSecrets(secrets.token_bytes(KEY_BYTES))
 
 
@@ -253,20 +282,21 @@ def advertised(settings: Settings) -> str:
     if settings.advertise:
         return with_port(settings.advertise, port)
     if host in ("", "0.0.0.0", "::"):
-        host = next((one for one in _own_addresses(settings) if not ipaddress.ip_address(one).is_loopback), "127.0.0.1")
+        external = (address for address in _own_addresses(settings) if not ipaddress.ip_address(address).is_loopback)
+        host = next(external, "127.0.0.1")
     return shown_address(host, port)
 
 
 def _own_addresses(settings: Settings) -> Iterator[str]:
     """The addresses that face etcd, the address of the host name, and the one on the default route."""
     for endpoint in settings.store.endpoints:
-        yield from _facing(listen_address(endpoint)[0])
+        yield from _address_facing(listen_address(endpoint)[0])
     with suppress(OSError):
         yield socket.gethostbyname(socket.gethostname())
-    yield from _facing(_ELSEWHERE)
+    yield from _address_facing(_ELSEWHERE)
 
 
-def _facing(host: str) -> Iterator[str]:
+def _address_facing(host: str) -> Iterator[str]:
     """This host's address on the route to `host`, if there is one. Connecting a UDP socket sends nothing."""
     with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.connect((host, 9))

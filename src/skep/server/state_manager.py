@@ -1,7 +1,7 @@
-"""`swarm-cluster-state-manager`: runs the skep daemon with the original program's flags and log lines.
+"""The program `swarm-cluster-state-manager`, which runs the skep daemon with the original's flags and log lines.
 
-The flags name one Swarm manager or engine, and one certificate for both that endpoint and clients. All other settings
-come from the environment and STATE/skep.toml, as for `skep serve`.
+The flags name one Swarm manager or engine, and one certificate for both that endpoint and clients. All other
+settings come from the environment and STATE/skep.toml, as for `skep serve`.
 """
 
 import os
@@ -82,7 +82,7 @@ def settings_of(flags: Flags, env: Mapping[str, str]) -> Settings:
     if not flags.swarm_manager.startswith(("tcp://", "https://")):
         return settings
     files = TlsFiles(settings.tls_client_ca, settings.tls_cert, settings.tls_key, flags.tls.verify)
-    others = tuple(one for one in settings.cluster_tls if one.cluster != CLUSTER)
+    others = tuple(tls for tls in settings.cluster_tls if tls.cluster != CLUSTER)
     return replace(settings, cluster_tls=(*others, ClusterTls(CLUSTER, files, (flags.swarm_manager,))))
 
 
@@ -118,7 +118,7 @@ class _GoCommand(click.Command):
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             words = (word.partition("=")[0] for word in given if word[:2] == error.option_name[:2])
-            known = [flag for one in self.get_params(ctx) for flag in one.opts]
+            known = [flag for parameter in self.get_params(ctx) for flag in parameter.opts]
             word = next((word for word in words if word not in known), error.option_name)
             alike = [flag for flag in known if flag.startswith("--") == word.startswith("--")]
             raise click.NoSuchOption(word, possibilities=alike, ctx=ctx) from error

@@ -25,7 +25,11 @@ TICK_S = 2.0
 
 
 class StoreAlerts:
-    """The outboxes outlast a restart, which is a usual end of such an outage."""
+    """Tells the receivers of alerts that no server leads, without using the store.
+
+    Each receiver has an *outbox* with its unsent message. The outboxes are kept in the state directory, so they
+    outlast a restart, which is a usual end of such an outage.
+    """
 
     def __init__(
         self,
@@ -48,6 +52,7 @@ class StoreAlerts:
         """The monotonic time since which no leader is known."""
 
     async def run(self) -> Never:
+        """Watch whether a leader is known, and serve each receiver, until cancelled."""
         async with asyncio.TaskGroup() as group:
             for receiver in self._settings.notify:
                 if receiver.kind is not ReceiverKind.HEARTBEAT:
@@ -64,6 +69,7 @@ class StoreAlerts:
         raise AssertionError
 
     async def _serve(self, receiver: Receiver) -> Never:
+        """Send one receiver's messages, and retry failures with a back-off."""
         failures = 0
         while True:
             outbox = self._decide(receiver)
@@ -76,13 +82,15 @@ class StoreAlerts:
             await self._clock.sleep(retry_after_s(failures) if failures else TICK_S)
 
     def _decide(self, receiver: Receiver) -> Outbox:
+        """The receiver's next outbox, given whether a leader is known now."""
         settings = self._settings
         now_s = self._clock.wall_s()
         problem = None
         if self._lost_s is not None:
             since_s = now_s - (self._clock.monotonic_s() - self._lost_s)
             problem = lost_store_problem(self._view(), settings.store.kind, since_s)
-            problem = in_installation(problem) if settings.installation else problem
+            if settings.installation:
+                problem = in_installation(problem)
         outbox = self._outboxes.value.get(receiver.name, Outbox())
         return next_outbox(outbox, receiver, problem, settings.controller, now_s, is_paused=self._is_paused.value)
 

@@ -67,9 +67,10 @@ async def leading(store: SharedStore, location: StoreLocation, command: str) -> 
             await asyncio.wait([running], timeout=POLL_S / 10)
             holder = election.lease.holder
             if running.done():
-                running.result()
+                running.result()  # raises the election's error
             if election.error:
                 raise UnavailableError(election.error)
+            # A lease that has changed since the start has a live holder.
             if holder is not None and holder != election.me and election.lease != first:
                 raise RefusedError(f"the store {location} is in use by {holder.name}: stop all of its servers first")
         yield terms[0]
@@ -78,7 +79,7 @@ async def leading(store: SharedStore, location: StoreLocation, command: str) -> 
         await asyncio.wait([running])
 
 
-async def _held(settings: Settings, stack: AsyncExitStack, command: str) -> copy.End:
+async def _open_exclusively(settings: Settings, stack: AsyncExitStack, command: str) -> copy.End:
     """Open the store of the settings, and keep servers away from it until `stack` closes."""
     location = settings.store
     store: Store
@@ -122,8 +123,9 @@ class Moved:
 def copy_store(settings: Settings, source: str, target: str, *, force: bool = False) -> Moved:
     """Move the state to another store. `settings` supply the TLS files, the key and the clusters."""
     configure("error", settings.log_format)
-    ends = _located(settings, source, "FROM"), _located(settings, target, "TO")
-    return asyncio.run(_copy_store(*ends, _home_of(settings, ends[0].store), force))
+    source_settings = _with_store(settings, source, "FROM")
+    target_settings = _with_store(settings, target, "TO")
+    return asyncio.run(_copy_store(source_settings, target_settings, _home_of(settings, source_settings.store), force))
 
 
 def move_local_store(settings: Settings) -> None:
@@ -131,14 +133,15 @@ def move_local_store(settings: Settings) -> None:
     configure("error", settings.log_format)
     source = settings.state_dir / backup.STORE
     target = str(settings.store)
-    if (mark := backup.read_store(source).get(CLOSED_PATH)) and decode(Closed, mark).moved_to == target:
-        there = asyncio.run(_read(settings))
-        if there and CLOSED_PATH not in there:
+    closed = backup.read_store(source).get(CLOSED_PATH)
+    if closed and decode(Closed, closed).moved_to == target:
+        target_documents = asyncio.run(_read(settings))
+        if target_documents and CLOSED_PATH not in target_documents:
             return
     copy_store(settings, str(source), target)
 
 
-def _located(settings: Settings, text: str, argument: str) -> Settings:
+def _with_store(settings: Settings, text: str, argument: str) -> Settings:
     """The settings with another store."""
     try:
         location = store_location(text)
@@ -161,11 +164,13 @@ async def _copy_store(source: Settings, target: Settings, home: Path, force: boo
     _check_target(source.store, target.store)
     copy.require_state(str(source.store), await _read(source))
     async with AsyncExitStack() as stack:
-        origin = await _held(source, stack, "skep store copy")
-        destination = await _held(target, stack, "skep store copy")
+        origin = await _open_exclusively(source, stack, "skep store copy")
+        destination = await _open_exclusively(target, stack, "skep store copy")
         if is_from_file and (home / KEY_FILE).exists():
             await StoredSecrets.of(origin.store, home / KEY_FILE)
-        host = _host(source, home) if is_from_file and (is_shared or _has_groups(await _read(source))) else None
+        # The copy records on which host the groups of a single server live.
+        needs_homes = is_from_file and (is_shared or _has_groups(await _read(source)))
+        host = _host(source, home) if needs_homes else None
         documents = await copy.move(
             origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
         )
@@ -193,6 +198,7 @@ def _groups_by_home(documents: copy.Documents, single_server: str) -> dict[str, 
 
 
 def _check_target(source: StoreLocation, target: StoreLocation) -> None:
+    """Raise RefusedError if the target is the source, shares its directory, or is another kind of file."""
     if source.kind == target.kind == "sqlite":
         if Path(source.name).parent.resolve() == Path(target.name).parent.resolve():
             raise RefusedError(f"{source} and {target} are in one directory: each store needs its own")
@@ -234,10 +240,12 @@ async def _restore_shared(settings: Settings, source: Path, force: bool) -> back
         lock_state_dir(settings, stack)
         documents, files = backup.unpack(source, settings.state_dir)
         documents |= homes_of_copied_groups(documents.keys(), _host(settings, settings.state_dir))
-        target = await _held(settings, stack, "skep restore")
+        target = await _open_exclusively(settings, stack, "skep restore")
         await copy.fill(target, documents, str(source), force=force)
         if settings.config.exists():  # it may name this store, and the backup's settings another one
-            files = [one for one in files if settings.state_dir / one[0] != settings.config]
+            files = [
+                (path, mode, content) for path, mode, content in files if settings.state_dir / path != settings.config
+            ]
         written = backup.write_files(settings.state_dir, files, overwrite=force)
         await target.store.delete(CLOSED_PATH)
     return backup.Copied(settings.state_dir, copy.count_specs(documents), written)

@@ -22,7 +22,10 @@ from skep.system.files import unreadable
 
 
 def open_sqlite(settings: Settings, stack: AsyncExitStack, state_dir_with: str = "--state-dir") -> SqliteStore:
-    """Locks the file's directory and the state directory. For `state_dir_with`, see StateLock."""
+    """Open the SQLite store.
+
+    Locks the file's directory and the state directory. For `state_dir_with`, see StateLock.
+    """
     path = Path(settings.store.name)
     is_apart = path.parent.resolve() != settings.state_dir.resolve()
     if is_apart:
@@ -33,7 +36,10 @@ def open_sqlite(settings: Settings, stack: AsyncExitStack, state_dir_with: str =
 
 
 def lock_state_dir(settings: Settings, stack: AsyncExitStack, state_dir_with: str = "--state-dir") -> None:
-    """Creates the state directory if needed. Raises RefusedError if another server uses it."""
+    """Lock the state directory against other servers.
+
+    Creates the state directory if needed. Raises RefusedError if another server uses it.
+    """
     try:
         settings.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         make_private(settings.state_dir / "skep.db", state_dir_with)
@@ -64,14 +70,17 @@ async def close_local_store(settings: Settings, state_dir_with: str = "--state-d
 
 
 def open_shared(settings: Settings, stack: AsyncExitStack) -> SharedStore:
-    """Does not connect yet. Raises RefusedError if the key or the TLS files are unusable."""
+    """Create the client of a store in etcd or a Swarm.
+
+    Does not connect yet. Raises RefusedError if the key or the TLS files are unusable.
+    """
     store = ReplicatedStore(_etcd(settings) if settings.store.kind == "etcd" else _swarm(settings, stack))
     stack.push_async_callback(store.close)
     return store
 
 
 def check_shared(settings: Settings) -> None:
-    """Raises the errors of `open_shared`, and connects to nothing."""
+    """Check the settings of a shared store: raises the errors of `open_shared`, and connects to nothing."""
 
     async def check() -> None:
         async with AsyncExitStack() as stack:
