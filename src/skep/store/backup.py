@@ -14,7 +14,7 @@ from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_d
 from skep.store.state_dir import HOST_FILE, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StateLock
 
 STORE = "skep.db"
-KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "notify/*", "m/*.tags.json")
+KEPT_FILES = (KEY_FILE, "skep.toml", "certs/**/*", "notify/*", "m/*.tags.json")
 """Files that cannot be recreated: keys, settings, certificates, receivers' secrets, and tags added to machines."""
 RESTORED_DOCUMENT = "restored"
 """Tells the next controller that the recorded pending actions are stale (controller/repository/specs.py)."""
@@ -24,7 +24,10 @@ _IGNORED_FILES = frozenset({HOST_FILE, "lock", "skep.toml"})
 _TABLE = "CREATE TABLE kept_file (path TEXT PRIMARY KEY NOT NULL, mode INTEGER NOT NULL, value BLOB NOT NULL) STRICT"
 _FORGET_CLUSTERS = """DELETE FROM document WHERE key LIKE 'cluster/%'
     AND 'spec/group/' || substr(key, length('cluster/') + 1) IN (SELECT key FROM document)"""
-"""A Swarm may have been initialised after the backup, so skep asks its managers again."""
+"""Deletes the state of the clusters that groups have formed.
+
+A Swarm may have been initialised after the backup, so skep asks its managers again.
+"""
 _MAGIC = b"SQLite format 3\0"
 
 Files = Sequence[tuple[str, int, bytes]]
@@ -55,12 +58,12 @@ def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None
     with _io_errors(f"can't back up {folder} to {target}"):
         draft = target.with_name(f".{target.name}.draft")
         try:
-            with closing(_opened(store) if isinstance(store, Path) else _in_memory(store)) as source:
+            with closing(_open(store) if isinstance(store, Path) else _in_memory(store)) as source:
                 copy_database(source, draft)
-            with closing(_opened(draft)) as copy:
+            with closing(_open(draft)) as copy:
                 refuse_closed(copy.execute("SELECT value FROM document WHERE key = ?", (CLOSED_PATH,)).get)
-                files = _keep(copy, folder)
-                specs = _count(copy)
+                files = _add_files(copy, folder)
+                specs = _count_specs(copy)
             put_in_place(draft, target)
         finally:
             draft.unlink(missing_ok=True)
@@ -68,6 +71,7 @@ def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None
 
 
 def _in_memory(documents: Mapping[str, bytes]) -> apsw.Connection:
+    """A SQLite store in memory with these documents, so that a shared store gets the same kind of backup."""
     connection = apsw.Connection(":memory:")
     migrate(connection)
     rows = [(key, value, version) for version, (key, value) in enumerate(documents.items(), 1)]
@@ -85,16 +89,18 @@ def restore(source: Path, folder: Path, store: Path | None = None, *, force: boo
     _check_source(source)
     store = store or folder / STORE
     with _io_errors(f"can't restore {source} to {folder}"), ExitStack() as stack:
-        for one in {folder.resolve(): folder, store.parent.resolve(): store.parent}.values():
-            one.mkdir(mode=0o700, parents=True, exist_ok=True)
-            stack.callback(StateLock(one).release)
+        # The store is usually in the state directory, which must then be locked only once.
+        directories = {folder.resolve(): folder, store.parent.resolve(): store.parent}
+        for directory in directories.values():
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            stack.callback(StateLock(directory).release)
         _check_empty(folder, force)
         if store.exists() and not force:
             raise RefusedError(f"the store {store} exists: use --force to overwrite it")
         draft = store.with_name(f".{store.name}.restored")
         stack.callback(draft.unlink, missing_ok=True)
-        specs, files = _unpacked(source, draft)
-        with closing(_opened(draft)) as copy:  # a backup of a shared store: the groups live where it is restored
+        specs, files = _extract(source, draft)
+        with closing(_open(draft)) as copy:  # a backup of a shared store: the groups live where it is restored
             copy.execute("DELETE FROM document WHERE key LIKE ?", (f"{HOMES_PATH}%",))
         write_files(folder, files, overwrite=True)
         if os.geteuid() == 0:
@@ -112,7 +118,7 @@ def unpack(source: Path, folder: Path) -> tuple[dict[str, bytes], Files]:
     draft = folder / f".{STORE}.restored"
     with _io_errors(f"can't restore {source}"):
         try:
-            _, files = _unpacked(source, draft)
+            _, files = _extract(source, draft)
             documents = read_store(draft)
             if old_key := next((value for path, _, value in files if path == KEY_FILE), None):
                 documents.setdefault(KEY_DOCUMENT, old_key)
@@ -124,7 +130,7 @@ def unpack(source: Path, folder: Path) -> tuple[dict[str, bytes], Files]:
 def write_files(folder: Path, files: Files, *, overwrite: bool) -> int:
     """Write a backup's files into the state directory, and return how many were written."""
     with _io_errors(f"can't restore the files of {folder}"):
-        wanted = [one for one in files if overwrite or not (folder / one[0]).exists()]
+        wanted = [(path, mode, value) for path, mode, value in files if overwrite or not (folder / path).exists()]
         for path, mode, value in wanted:
             _write(folder, path, mode, value)
     return len(wanted)
@@ -136,7 +142,7 @@ def read_store(store: Path) -> dict[str, bytes]:
     with _io_errors(f"can't read {store}"):
         if not store.is_file():
             raise NotFoundError(f"there is no store {store}")
-        with closing(_checked(store, "store")) as connection:
+        with closing(_open_checked(store, "store")) as connection:
             if _is_backup(connection):
                 raise RefusedError(f"{store} is a backup, not a store: use `skep restore {store}`")
             return dict(connection.execute("SELECT key, value FROM document WHERE key != ?", (PEERS_DOCUMENT,)))
@@ -149,6 +155,7 @@ def _check_source(source: Path) -> None:
 
 
 def _check_target(target: Path, store: Path) -> None:
+    """Raise unless a backup may be written to `target`. Only an empty file or another SQLite file is replaced."""
     if target.is_dir():
         raise RefusedError(f"{target} is a directory: name a file")
     if not target.parent.is_dir():
@@ -169,20 +176,20 @@ def _check_empty(folder: Path, force: bool) -> None:
         raise RefusedError(f"{folder} is not empty ({named}): use --force to overwrite its state")
 
 
-def _unpacked(source: Path, draft: Path) -> tuple[int, Files]:
+def _extract(source: Path, draft: Path) -> tuple[int, Files]:
     """Extract the store to `draft`. Returns the number of specs, and the other files."""
-    with closing(_checked(source)) as backup:
+    with closing(_open_checked(source)) as backup:
         copy_database(backup, draft)
-    with closing(_opened(draft)) as copy:
-        files = _kept(copy)
+    with closing(_open(draft)) as copy:
+        files = _files_in(copy)
         copy.execute("BEGIN; DROP TABLE IF EXISTS kept_file")
         copy.execute(_FORGET_CLUSTERS)
         copy.execute("UPDATE fence SET writes = writes + 1")
         copy.execute("INSERT OR REPLACE INTO document SELECT ?, x'31', writes FROM fence; COMMIT", (RESTORED_DOCUMENT,))
-        return _count(copy), files
+        return _count_specs(copy), files
 
 
-def _checked(source: Path, what: str = "backup") -> apsw.Connection:
+def _open_checked(source: Path, what: str = "backup") -> apsw.Connection:
     """Open a backup or a store. Raises RefusedError if the file is damaged, too new or neither."""
     connection = apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)
     advice = "restore it with that version" if what == "backup" else "use that version"
@@ -207,15 +214,15 @@ def _checked(source: Path, what: str = "backup") -> apsw.Connection:
     return connection
 
 
-def _opened(path: Path) -> apsw.Connection:
+def _open(path: Path) -> apsw.Connection:
     connection = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)
     connection.set_busy_timeout(BUSY_TIMEOUT_MS)
     return connection
 
 
-def _keep(copy: apsw.Connection, folder: Path) -> int:
+def _add_files(copy: apsw.Connection, folder: Path) -> int:
     """Add the small files to the copy, and return their number."""
-    found = [path for pattern in KEPT for path in sorted(folder.glob(pattern)) if path.is_file()]
+    found = [path for pattern in KEPT_FILES for path in sorted(folder.glob(pattern)) if path.is_file()]
     copy.execute(_TABLE)
     for path in found:
         row = (path.relative_to(folder).as_posix(), path.stat().st_mode & 0o777, path.read_bytes())
@@ -227,7 +234,7 @@ def _is_backup(connection: apsw.Connection) -> bool:
     return bool(list(connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'kept_file'")))
 
 
-def _kept(copy: apsw.Connection) -> Files:
+def _files_in(copy: apsw.Connection) -> Files:
     """The files in a backup. Unexpected paths are skipped, because the backup is untrusted input."""
     if not _is_backup(copy):
         return ()
@@ -249,7 +256,7 @@ def _write(folder: Path, path: str, mode: int, value: bytes) -> None:
     put_in_place(draft, target)
 
 
-def _count(copy: apsw.Connection) -> int:
+def _count_specs(copy: apsw.Connection) -> int:
     (count,) = next(copy.execute("SELECT count(*) FROM document WHERE key LIKE 'spec/%'"))
     return int(count)
 

@@ -1,5 +1,6 @@
 """Moves the documents of one store into another. The caller keeps servers away from both.
 
+A store is *closed* while it has a marker at CLOSED_PATH, and servers refuse such a store.
 The target is closed until its content is verified, and the source is closed before the target opens. Wherever a copy is
 interrupted, servers accept at most one of the two.
 """
@@ -33,7 +34,7 @@ class End:
 
 async def documents_of(store: Store) -> dict[str, bytes]:
     """All documents, except the secret of the store's own servers."""
-    return {one.key: one.value for one in await store.list("") if one.key != PEERS_DOCUMENT}
+    return {stored.key: stored.value for stored in await store.list("") if stored.key != PEERS_DOCUMENT}
 
 
 def count_specs(paths: Collection[str]) -> int:
@@ -55,9 +56,12 @@ async def move(
     Raises RefusedError and changes nothing if the source is closed or the target is in the way, unless `force` is set.
     """
     documents = await documents_of(source.store)
-    closed = _closed(documents.pop(CLOSED_PATH, None))
+    closed = _decode_marker(documents.pop(CLOSED_PATH, None))
     require_state(source.name, documents)
-    is_repeated = closed == Closed(moved_to=target.name) and _closed(await _mark(target)) == Closed(source.name)
+    # An earlier run of this copy has closed the source, but has not opened the target.
+    is_repeated = closed == Closed(moved_to=target.name) and _decode_marker(await _read_marker(target)) == Closed(
+        source.name
+    )
     if closed and not (is_repeated or (closed.moved_to and force)):
         raise RefusedError(f"cannot copy {source.name}: {closed.why}")
     documents |= additions(documents.keys())
@@ -69,24 +73,30 @@ async def move(
 
 async def fill(target: End, documents: Documents, origin: str, *, force: bool = False) -> None:
     """Replace the target's documents and verify them. The target stays closed until CLOSED_PATH is deleted."""
-    there = await documents_of(target.store)
-    closed = _closed(there.get(CLOSED_PATH))
+    existing = await documents_of(target.store)
+    closed = _decode_marker(existing.get(CLOSED_PATH))
+    # The target holds an unfinished copy, or an old state that moved to the origin and now comes back.
     is_obsolete = closed is not None and (
-        not closed.moved_to or (closed.moved_to == origin and _continues(documents, there))
+        not closed.moved_to or (closed.moved_to == origin and _continues(documents, existing))
     )
-    if not (force or is_obsolete or all(path.startswith(_NO_STATE) for path in there)):
+    is_empty = all(path.startswith(_NO_STATE) for path in existing)
+    if not (force or is_obsolete or is_empty):
         raise RefusedError(f"the store {target.name} is not empty: use --force to replace its state")
     wanted = {**documents, CLOSED_PATH: encode(Closed(origin))}
     await target.store.put(CLOSED_PATH, wanted[CLOSED_PATH])
-    await write_all(target.store, dict.fromkeys(there.keys() - wanted.keys()))
-    await write_all(target.store, {path: value for path, value in documents.items() if there.get(path) != value})
+    await write_all(target.store, dict.fromkeys(existing.keys() - wanted.keys()))
+    await write_all(target.store, {path: value for path, value in documents.items() if existing.get(path) != value})
     found = await target.reread()
-    if wrong := sorted(path for path in found.keys() | wanted.keys() if found.get(path) != wanted.get(path)):
+    wrong = sorted(path for path in found.keys() | wanted.keys() if found.get(path) != wanted.get(path))
+    if wrong:
         raise UnavailableError(f"document {wrong[0]} in {target.name} differs from the original. Run the command again")
 
 
 def _continues(documents: Documents, earlier: Documents) -> bool:
-    """False if the store has been emptied since it got `earlier`. Its next leader has then created a new key."""
+    """Whether `documents` are a later state of `earlier`.
+
+    False if the store has been emptied since it got `earlier`. Its next leader has then created a new key.
+    """
     return earlier.get(KEY_DOCUMENT) in (None, documents.get(KEY_DOCUMENT))
 
 
@@ -100,10 +110,10 @@ async def write_all(store: Store, changes: Mapping[str, bytes | None]) -> None:
                 raise outcome
 
 
-async def _mark(end: End) -> bytes | None:
+async def _read_marker(end: End) -> bytes | None:
     stored = await end.store.get(CLOSED_PATH)
     return stored.value if stored else None
 
 
-def _closed(mark: bytes | None) -> Closed | None:
+def _decode_marker(mark: bytes | None) -> Closed | None:
     return None if mark is None else decode(Closed, mark)

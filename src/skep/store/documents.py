@@ -1,5 +1,8 @@
 """The documents in the store: their types, paths and versioned encoding.
 
+Each group, workload and stack has two main documents. Its `SpecDocument` holds what the user has asked for, and
+its `Record` holds the state that skep cannot observe again. Every document is JSON, wrapped with FORMAT.
+
 The planner uses monotonic time. Its times are stored as wall time and converted back on reading.
 """
 
@@ -122,6 +125,7 @@ class SpecDocument:
 
 
 _STORED_IF_SET = ("stopped", "restarted", "delivery")
+"""The fields of a SpecDocument that are left out of its encoding while they are None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +140,8 @@ class Followed:
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
+    """The envelope of every document."""
+
     format: int
     body: msgspec.Raw
 
@@ -158,6 +164,8 @@ def spec_of(document: bytes) -> Spec:
 
 @dataclass(frozen=True, slots=True)
 class _Placed:
+    """The fields of a spec that name its cluster."""
+
     Cluster: str = ""
     StackService: "_Placed | None" = None
 
@@ -171,7 +179,8 @@ def cluster_named_in(document: bytes) -> str:
 
 def first_spec(document: SpecDocument) -> Spec:
     """The oldest readable spec in the history since the object was last deleted."""
-    for revision in reversed([*takewhile(lambda revision: not revision.removed, document.history)]):
+    since_deletion = [*takewhile(lambda revision: not revision.removed, document.history)]
+    for revision in reversed(since_deletion):
         with suppress(SkepError):
             return spec_of(revision.spec)
     return spec_of(document.spec)
@@ -433,10 +442,12 @@ def decode_spec(key: Key, value: bytes) -> SpecDocument:
 
 
 def _salvaged_spec(key: Key, value: bytes, error: SkepError) -> SpecDocument:
-    """`spec` is the newest revision that can be read."""
+    """The readable fields of a damaged document, with `fault` set. `spec` is the newest revision that can be read."""
     known = salvaged(value, SpecDocument(key, "", 0, removed=False, spec=b"", history=()))
     history = readable(known.history)
-    spec = known.spec if is_readable(known.spec) else next((r.spec for r in history), _unknown(key))
+    spec = known.spec
+    if not is_readable(spec):
+        spec = next((revision.spec for revision in history), _placeholder_spec(key))
     why = "; ".join(map(str, error.faults)) if isinstance(error, InvalidError) else str(error)
     return replace(
         known,
@@ -448,7 +459,7 @@ def _salvaged_spec(key: Key, value: bytes, error: SkepError) -> SpecDocument:
     )
 
 
-def _unknown(key: Key) -> bytes:
+def _placeholder_spec(key: Key) -> bytes:
     """A placeholder spec with only the name."""
     if key.kind is Kind.STACK:
         return to_json(StackSpec(key.name))
@@ -474,7 +485,7 @@ def is_readable(spec: bytes) -> bool:
 
 def readable(history: Sequence[Revision]) -> tuple[Revision, ...]:
     """The revisions that a rollback can use. The others are dropped with the next revision."""
-    return tuple(r for r in history if is_readable(r.spec))
+    return tuple(revision for revision in history if is_readable(revision.spec))
 
 
 def salvaged(value: bytes, defaults: D) -> D:
@@ -485,8 +496,9 @@ def salvaged(value: bytes, defaults: D) -> D:
         return defaults
     found: dict[str, Any] = {}
     for name, kind in get_type_hints(type(defaults)).items():
-        with suppress(ValueError):
-            found |= {name: msgspec.json.decode(body[name], type=kind)} if name in body else {}
+        if name in body:
+            with suppress(ValueError):
+                found[name] = msgspec.json.decode(body[name], type=kind)
     return replace(defaults, **found)
 
 
@@ -509,13 +521,14 @@ def salvaged_record(key: Key, value: bytes, monotonic_s: float, wall_s: float, c
 
 
 def _to_monotonic(record: Record, monotonic_s: float, wall_s: float, cap_s: float) -> Record:
-    bounded = _mapped(record, lambda f: replace(f, retry_s=min(f.retry_s, wall_s + cap_s)))
+    """Convert a stored record's wall times. No retry lies more than `cap_s` ahead."""
+    bounded = _map_failures(record, lambda f: replace(f, retry_s=min(f.retry_s, wall_s + cap_s)))
     return _shifted(bounded, monotonic_s - wall_s, now_s=monotonic_s)
 
 
 def _shifted(record: Record, by_s: float, now_s: float = math.inf) -> Record:
     """Shift all times. Setbacks and progress are capped at `now_s`, in case the wall clock has jumped."""
-    ledger = _mapped(record, lambda f: replace(f, retry_s=f.retry_s + by_s)).ledger
+    ledger = _map_failures(record, lambda f: replace(f, retry_s=f.retry_s + by_s)).ledger
     setbacks = tuple(replace(s, at_s=tuple(min(now_s, at_s + by_s) for at_s in s.at_s)) for s in ledger.setbacks)
     progress = ledger.progress
     if progress is not None:
@@ -523,7 +536,8 @@ def _shifted(record: Record, by_s: float, now_s: float = math.inf) -> Record:
     return replace(record, ledger=replace(ledger, setbacks=setbacks, progress=progress))
 
 
-def _mapped(record: Record, change: Callable[[ActionFailure], ActionFailure]) -> Record:
+def _map_failures(record: Record, change: Callable[[ActionFailure], ActionFailure]) -> Record:
+    """The record with `change` applied to each failed action."""
     failures = tuple(change(f) for f in record.ledger.failures)
     return replace(record, ledger=replace(record.ledger, failures=failures))
 

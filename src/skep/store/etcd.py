@@ -1,5 +1,6 @@
 """The driver that keeps a ReplicatedStore in etcd.
 
+The *head* is the small state that every commit replaces (`replicated.py`).
 `/PREFIX/_head` holds the head, and `/PREFIX/_documents/KEY` holds each document. Every transaction compares the head's
 value. That value is unique to its commit, while a revision repeats after etcd is emptied or restored.
 """
@@ -19,7 +20,7 @@ from skep.store.memory import Mirror
 from skep.store.replicated import Changes, Head, Update, decode_head, encode_head
 
 BATCH_MAX = 100, 512 * 1024
-"""By default, etcd accepts 128 operations and 1.5 MiB in one transaction."""
+"""The most keys and bytes in one commit. By default, etcd accepts 128 operations and 1.5 MiB in one transaction."""
 
 PAGE_KEYS = 500
 COMPRESS_FROM_BYTES = 1024
@@ -28,6 +29,9 @@ REPLAY_MAX = 1000
 """A reader that is more commits behind loads all documents instead of replaying the changes."""
 
 _MISSING = {"target": "CREATE", "create_revision": 0}
+
+
+# --- The parts of etcd's responses that the driver reads
 
 
 class _Pair(msgspec.Struct):
@@ -65,9 +69,12 @@ class _Watched(msgspec.Struct):
     result: _Events
 
 
+# --- The driver
+
+
 @dataclass(frozen=True, slots=True)
 class EtcdPosition:
-    """The head's key at the `revision` that wrote it. `value` is empty if the key is missing.
+    """One state of the store: the head's key at the `revision` that wrote it. `value` is empty if the key is missing.
 
     The value has two lines: the head, and the ID of the last commit that changed a document.
     """
@@ -86,7 +93,10 @@ class EtcdPosition:
 
 
 class EtcdDriver:
-    """Implements StoreDriver. `endpoints` are HOST:PORT. The constructor does no I/O."""
+    """Reads and commits through etcd's JSON gateway. Implements `StoreDriver`.
+
+    `endpoints` are HOST:PORT. The constructor does no I/O.
+    """
 
     batch_max = BATCH_MAX
 
@@ -97,7 +107,10 @@ class EtcdDriver:
         self._documents = self._root + b"documents/"
 
     async def read(self, known: EtcdPosition | None) -> Update[EtcdPosition]:
-        """Takes one small call unless a document has changed."""
+        """Read the head, and the changes since `known`: by a replay of etcd's history, or else by loading everything.
+
+        Takes one small call unless a document has changed.
+        """
         found = await self._gateway.ask_any("kv/range", {"key": self._head_key}, _Range)
         now = EtcdPosition(found.kvs[0].mod_revision, found.kvs[0].value) if found.kvs else EtcdPosition(0, b"")
         head = now.head
@@ -127,7 +140,8 @@ class EtcdDriver:
         try:
             result = await self._gateway.ask("kv/txn", request, _Transaction, WRITE_S)
         except TooLargeError as error:
-            size, key = max(((len(one.value), key) for key, one in changes.items() if one), default=(0, "the head"))
+            sizes = ((len(document.value), key) for key, document in changes.items() if document)
+            size, key = max(sizes, default=(0, "the head"))
             raise RefusedError(f"{key} is too large for the store, with {size:,} bytes: {error}") from error
         if not result.succeeded:
             raise ConflictError("another server has changed the store")

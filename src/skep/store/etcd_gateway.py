@@ -91,7 +91,7 @@ class Gateway:
             while waiting or tasks:
                 if waiting:
                     endpoint = waiting.pop()
-                    tasks[asyncio.create_task(self._outlast_election(endpoint, path, request, kind))] = endpoint
+                    tasks[asyncio.create_task(self._ask_until_elected(endpoint, path, request, kind))] = endpoint
                 wait_s = NEXT_MEMBER_S if waiting else None
                 done, _ = await asyncio.wait(tasks, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
@@ -101,7 +101,7 @@ class Gateway:
                     except SkepError as error:
                         faults[endpoint] = error
                     else:
-                        self._endpoints.sort(key=endpoint.__ne__)
+                        self._endpoints.sort(key=endpoint.__ne__)  # the winner moves to the front
                         return response
         finally:
             for task in tasks:
@@ -112,13 +112,13 @@ class Gateway:
     async def ask(self, path: str, request: Request, kind: type[T], silence_s: float = READ_S) -> T:
         """Send a request once."""
         endpoint = self._endpoints[0]
-        with _naming(endpoint):
+        with _errors_naming(endpoint):
             return await self._ask(endpoint, path, request, kind, silence_s)
 
     async def stream(self, path: str, request: Request, kind: type[T]) -> AsyncGenerator[T, None]:
         """Yield the responses of a stream, which ends only with an error. Close the generator after use."""
         endpoint = self._endpoints[0]
-        with _naming(endpoint):
+        with _errors_naming(endpoint):
             async with aclosing(self._lines(endpoint, path, request, READ_S)) as lines:
                 async for line in lines:
                     yield _decode(line, kind)
@@ -128,7 +128,8 @@ class Gateway:
         if self._session is not None:
             await self._session.close()
 
-    async def _outlast_election(self, endpoint: str, path: str, request: Request, kind: type[T]) -> T:
+    async def _ask_until_elected(self, endpoint: str, path: str, request: Request, kind: type[T]) -> T:
+        """Ask one member, and repeat for up to READ_S while it has no leader."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + READ_S
         while True:
@@ -158,7 +159,7 @@ class Gateway:
                 while True:
                     async with asyncio.timeout(silence_s):
                         chunk = await response.content.readany()
-                    *ends, rest = (chunk or b"\n").split(b"\n")
+                    *ends, rest = (chunk or b"\n").split(b"\n")  # the end of the body ends the last line
                     for end in ends:
                         yield bytes(line + end)
                         line.clear()
@@ -180,7 +181,8 @@ class Gateway:
 
 
 @contextmanager
-def _naming(endpoint: str) -> Iterator[None]:
+def _errors_naming(endpoint: str) -> Iterator[None]:
+    """Put the member's address before the message of any error."""
     try:
         yield
     except SkepError as error:
@@ -213,6 +215,7 @@ def _decode(body: bytes, kind: type[T]) -> T:
 
 
 def _status_error(status: int, body: bytes) -> SkepError:
+    """The error for a response with an error status, explained if etcd's message is known."""
     try:
         failure = msgspec.json.decode(body, type=_Failure)
         text = str(failure.error.get("message", "")) if isinstance(failure.error, dict) else failure.message
@@ -223,12 +226,14 @@ def _status_error(status: int, body: bytes) -> SkepError:
             return kind(explanation)
     if status == 404:
         return RefusedError("this port has no JSON gateway: use the client port, and set --enable-grpc-gateway")
-    is_refusal = status in (400, 401, 403)
-    return (RefusedError if is_refusal else UnavailableError)(f"HTTP {status}: {shortened(text, 300)}")
+    error_type = RefusedError if status in (400, 401, 403) else UnavailableError
+    return error_type(f"HTTP {status}: {shortened(text, 300)}")
 
 
 def _connection_error(error: BaseException, *, has_tls: bool, has_responded: bool) -> SkepError:
-    """Only a failed handshake is a refusal: after it, a write may have arrived.
+    """The error for a failed connection.
+
+    Only a failed handshake is a refusal: after it, a write may have arrived.
 
     etcd often just disconnects if the TLS settings differ. So does a load balancer whose members are down.
     """

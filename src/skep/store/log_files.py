@@ -11,7 +11,10 @@ LOGS_FOLDER = "saved-logs"
 
 
 class LogFolder:
-    """Implements `LogFiles`."""
+    """Reads and writes saved logs as files. Implements `LogFiles`.
+
+    A write also removes the files that are not `kept`.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

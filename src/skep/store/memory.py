@@ -43,7 +43,7 @@ class Mirror:
             self._forget_listings(document.key)
 
     def delete(self, key: str) -> None:
-        """Deleting a missing key succeeds."""
+        """Delete a document. Deleting a missing key succeeds."""
         with self._lock:
             if self._documents.pop(key, None) is not None:
                 del self._keys[bisect_left(self._keys, key)]
@@ -65,11 +65,12 @@ def check_version(key: str, stored: int, version: int | None) -> None:
     if version is None or version == stored:
         return
     found = f"it has version {stored}" if stored else "it does not exist"
-    raise ConflictError(f"{key} was expected {f'at version {version}' if version else 'not to exist'}, but {found}")
+    expected = f"at version {version}" if version else "not to exist"
+    raise ConflictError(f"{key} was expected {expected}, but {found}")
 
 
 class MemoryStore:
-    """ports.Store without a disk. No method waits, so each is one transaction."""
+    """A store without a disk. Implements `ports.Store`. No method waits, so each is one transaction."""
 
     def __init__(self) -> None:
         self._documents = Mirror()

@@ -82,7 +82,7 @@ def encode_head(head: Head) -> bytes:
 
 
 def decode_head(value: bytes) -> Head:
-    """Raises RefusedError for a head that is damaged or has a newer format."""
+    """Decode a head. Raises RefusedError if it is damaged or has a newer format."""
     return decode(Head, value)
 
 
@@ -96,6 +96,7 @@ class _Draft:
         self.changes: dict[str, Versioned | None] = {}
 
     def write(self, key: str, value: bytes | None, version: int | None, term: int | None) -> int:
+        """Check the term and the version, and add the change. None deletes. Returns the newest version."""
         check_term(self.lease.term, term)
         if term not in (None, self.lease.term):
             raise StaleTermError(f"the store does not know term {term}: it was emptied or restored")
@@ -139,7 +140,10 @@ class _Request:
 
 
 class ReplicatedStore(Generic[P]):
-    """Implements ports.SharedStore. Calls that arrive during a commit share the next one."""
+    """Queues writes, commits them in batches through a driver, and serves reads from a local copy.
+
+    Implements `ports.SharedStore`. Calls that arrive during a commit share the next one.
+    """
 
     def __init__(self, driver: StoreDriver[P], author: str = "") -> None:
         """Does no I/O: reads fail until another call has loaded the store. `author` must be unique if it is given."""
@@ -154,7 +158,7 @@ class ReplicatedStore(Generic[P]):
         self._is_closed = False
 
     async def refresh(self) -> Lease:
-        await self._submit(lambda draft: 0, is_urgent=True)
+        await self._submit(lambda draft: 0, is_urgent=True)  # even an empty call confirms the local copy
         return self._head.lease
 
     async def replace_lease(self, seen: Lease, lease: Lease) -> None:
@@ -162,7 +166,11 @@ class ReplicatedStore(Generic[P]):
 
     async def acquire(self, holder: str) -> int:
         """Start a term without waiting for the lease. Servers are elected instead (`leadership/election.py`)."""
-        return await self._submit(lambda d: d.replace_lease(d.lease, Lease(d.lease.term + 1, Candidate(holder))))
+
+        def start_term(draft: _Draft) -> int:
+            return draft.replace_lease(draft.lease, Lease(draft.lease.term + 1, Candidate(holder)))
+
+        return await self._submit(start_term)
 
     async def get(self, key: str) -> Versioned | None:
         return self._loaded().get(key)
@@ -177,7 +185,7 @@ class ReplicatedStore(Generic[P]):
         await self._submit(lambda draft: draft.write(key, None, version, term), len(key))
 
     async def close(self) -> None:
-        """Calls in progress fail with an unknown outcome. Idempotent."""
+        """Close the store. Calls in progress fail with an unknown outcome. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -188,16 +196,24 @@ class ReplicatedStore(Generic[P]):
         await self._driver.close()
 
     def _loaded(self) -> Mirror:
-        if self._is_closed or self._position is None:
-            raise UnavailableError("the store is closed" if self._is_closed else "the store has not responded yet")
+        if self._is_closed:
+            raise UnavailableError("the store is closed")
+        if self._position is None:
+            raise UnavailableError("the store has not responded yet")
         return self._documents
 
     async def _submit(self, apply: Callable[[_Draft], int], size: int = 0, *, is_urgent: bool = False) -> int:
-        """Urgent calls skip the queue, so that a burst of writes cannot cost the leader its lease."""
+        """Queue a call, and return its result.
+
+        Urgent calls skip the queue, so that a burst of writes cannot cost the leader its lease.
+        """
         if self._is_closed:
             raise UnavailableError("the store is closed")
         request = _Request(apply, size, asyncio.get_running_loop().create_future())
-        (self._queue.appendleft if is_urgent else self._queue.append)(request)
+        if is_urgent:
+            self._queue.appendleft(request)
+        else:
+            self._queue.append(request)
         if self._sending is None or self._sending.done():
             self._sending = asyncio.create_task(self._send_all(), name="store")
         return await request.result
@@ -229,7 +245,10 @@ class ReplicatedStore(Generic[P]):
         return batch
 
     async def _send(self, batch: Sequence[_Request]) -> None:
-        """Finish the requests. A refusal or a read counts only after a commit or a read has confirmed the copy."""
+        """Apply the requests to a draft, commit it, and give each request its outcome. Repeats after a lost race.
+
+        A refusal or a read counts only after a commit or a read has confirmed that the local copy is current.
+        """
         is_current = False
         for _ in range(CONFLICTS_MAX):
             if self._position is not None:
@@ -239,7 +258,7 @@ class ReplicatedStore(Generic[P]):
                     try:
                         is_current = await self._commit(self._position, draft)
                     except RefusedError as error:
-                        await self._send_apart(batch, error)
+                        await self._send_in_halves(batch, error)
                         return
                 if is_current:
                     for request, outcome in zip(batch, outcomes, strict=True):
@@ -249,7 +268,7 @@ class ReplicatedStore(Generic[P]):
             is_current = True
         raise UnavailableError("the store is too busy: other servers keep changing it")
 
-    async def _send_apart(self, batch: Sequence[_Request], refusal: RefusedError) -> None:
+    async def _send_in_halves(self, batch: Sequence[_Request], refusal: RefusedError) -> None:
         """Narrow a refusal down to the requests that cause it. A renewal of the lease may be in the same batch."""
         if len(batch) == 1:
             batch[0].finish(refusal)
@@ -258,7 +277,10 @@ class ReplicatedStore(Generic[P]):
             await self._send(batch[len(batch) // 2 :])
 
     async def _commit(self, known: P, draft: _Draft) -> bool:
-        """Returns False if another commit came first. Raises UnavailableError if the outcome stays unknown."""
+        """Commit a draft.
+
+        Returns False if another commit came first. Raises UnavailableError if the outcome stays unknown.
+        """
         self._drafts += 1
         head = Head(self._head.commits + 1, f"{self._author}-{self._drafts}", draft.version, draft.lease)
         try:
@@ -287,7 +309,7 @@ class ReplicatedStore(Generic[P]):
                 error = again
             except RefusedError as refusal:  # it says nothing about the first attempt
                 raise UnavailableError(str(refusal)) from refusal
-        if self._head.commits != head.commits:
+        if self._head.commits != head.commits:  # only the head right after `base` shows which commit has won
             raise error
         return self._head == head
 
@@ -295,6 +317,7 @@ class ReplicatedStore(Generic[P]):
         self._apply(await self._driver.read(self._position))
 
     def _apply(self, update: Update[P]) -> None:
+        """Bring the local copy up to date."""
         self._position = update.position
         self._head = update.head
         if update.is_complete:

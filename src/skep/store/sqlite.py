@@ -1,4 +1,8 @@
-"""The embedded store: one SQLite file in the state directory."""
+"""The embedded store: one SQLite file in the state directory.
+
+The table `document` holds the documents. The table `fence` has one row, with the current term, its holder, and
+the count of writes, from which versions are taken.
+"""
 
 import asyncio
 import os
@@ -47,7 +51,7 @@ class _Write:
     error: Exception | None = None
 
     def run(self, connection: apsw.Connection) -> None:
-        """Record a refusal instead of raising it, so that the rest of the batch is still written."""
+        """Do the work. A refusal is recorded and not raised, so that the rest of the batch is still written."""
         try:
             self.result = self.work(connection)
             self.error = None
@@ -61,10 +65,11 @@ class _Write:
 
 
 class SqliteStore:
-    """Implements ports.Store in WAL mode with synchronous=FULL: a write is on disk when it returns.
+    """The store of a single server. Implements `ports.Store`.
 
-    All statements run on one dedicated thread. `fence.writes` never resets, so versions are unique. Queued writes are
-    committed together, with one disk sync. There is no other writer, so reads come from a cache of the committed state.
+    It uses WAL mode with synchronous=FULL: a write is on disk when it returns. All statements run on one dedicated
+    thread. `fence.writes` never resets, so versions are unique. Queued writes are committed in one transaction, with
+    one disk sync. There is no other writer, so reads come from a cache of the committed state.
     """
 
     def __init__(self, path: Path, chosen_with: str = "--state-dir") -> None:
@@ -87,7 +92,7 @@ class SqliteStore:
         try:
             with _disk_errors(path):
                 self._connection = self._executor.submit(_open, path).result()
-                self._place = _file_identity(path)
+                self._opened_file = _file_identity(path)
                 self._mirror = Mirror(self._executor.submit(_documents, self._connection).result())
         except BaseException:
             self._release()
@@ -129,7 +134,7 @@ class SqliteStore:
     def displaced(self) -> str:
         """An error message if the open file was removed or replaced, otherwise an empty string."""
         now = _file_identity(self._path)
-        if now == self._place:
+        if now == self._opened_file:
             return ""
         return f"the state directory {self._path.parent} was {'replaced' if now else 'removed'} while skep was running"
 
@@ -190,15 +195,15 @@ class SqliteStore:
 
     def _commit_waiting(self) -> None:
         """Commit all queued writes in one transaction. If that fails, retry each alone to isolate the failure."""
-        together = []
+        batch = []
         with suppress(IndexError):
             while True:
-                together.append(self._waiting.popleft())
-        if len(together) > 1:
+                batch.append(self._waiting.popleft())
+        if len(batch) > 1:
             with suppress(Exception):
-                self._commit(together)
+                self._commit(batch)
                 return
-        for write in together:
+        for write in batch:
             try:
                 self._commit([write])
             except Exception as error:  # only this write's caller gets the error
@@ -212,9 +217,9 @@ class SqliteStore:
             for write in writes:
                 write.run(connection)
         for write in writes:
-            self._remember(write)
+            self._update_cache(write)
 
-    def _remember(self, write: _Write) -> None:
+    def _update_cache(self, write: _Write) -> None:
         if write.error is not None:
             self._reload(write)
         elif write.key is None:
@@ -268,7 +273,7 @@ class SqliteStore:
 
 
 def check_library(version: str) -> None:
-    """RefusedError when the SQLite that was linked could corrupt the store."""
+    """Raise RefusedError if the linked version of SQLite could corrupt the store."""
     if tuple(int(part) for part in version.split(".")) < LIBRARY_VERSION_MIN:
         raise RefusedError(
             f"SQLite {version} can corrupt its database (WAL reset, fixed in 3.51.3): install apsw's wheel"
@@ -288,7 +293,7 @@ def migrate(connection: apsw.Connection, steps: Sequence[str] = MIGRATIONS) -> N
 
 
 def _open(path: Path) -> apsw.Connection:
-    """SQLite gives its -wal and -shm files the mode of the database."""
+    """Open or create the database with mode 0600, and migrate it. Its -wal and -shm files get the same mode."""
     os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
     connection = apsw.Connection(str(path))
     try:
@@ -350,6 +355,7 @@ def _documents(connection: apsw.Connection, condition: str = "", *values: str) -
 
 
 def _check(connection: apsw.Connection, key: str, version: int | None, term: int | None) -> None:
+    """Raise StaleTermError or ConflictError unless a write with this term and version is allowed."""
     check_term(_number(connection, "SELECT term FROM fence"), term)
     if version is not None:
         stored = _number(connection, "SELECT coalesce(max(version), 0) FROM document WHERE key = ?", key)

@@ -32,7 +32,7 @@ _WEB = ("web-key.json", "web-open.html")
 
 HOST_FILE = "host-id"
 
-OURS = frozenset(
+OWN_ENTRIES = frozenset(
     {HOST_FILE, "certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml", *_WEB}
 )
 """The entries of a dedicated state directory, besides the store and temporary files."""
@@ -50,7 +50,7 @@ def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
     Raises RefusedError if skep may not fix the permissions. For `chosen_with`, see StateLock.
     """
     folder = store.parent
-    status = _owned(folder, chosen_with)
+    status = _stat_if_owned(folder, chosen_with)
     if stat.S_IMODE(status.st_mode) & PRIVATE:
         if _is_dedicated(folder, store.name):
             _restrict(folder, status)
@@ -59,20 +59,22 @@ def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
                 f"other users may write to {folder}, which is not used by skep alone: run chmod go-w {folder}, or "
                 f"choose a dedicated directory with {chosen_with}"
             )
-    for path in _inner(folder, store.name):
-        _restrict(path, _owned(path, chosen_with))
+    for path in _private_paths(folder, store.name):
+        _restrict(path, _stat_if_owned(path, chosen_with))
     for path in (path for pattern in _KEYS for path in folder.glob(pattern)):
-        if not path.is_symlink() and path.stat().st_uid == os.geteuid() and os.access(path.parent, os.W_OK):
+        is_own_file = not path.is_symlink() and path.stat().st_uid == os.geteuid()
+        if is_own_file and os.access(path.parent, os.W_OK):
             _restrict(path, path.stat())
 
 
-def _inner(folder: Path, store: str) -> Iterator[Path]:
+def _private_paths(folder: Path, store: str) -> Iterator[Path]:
     """The private files and folders. Sockets and symlinks are left to their creators."""
     for pattern in (f"{store}*", *_INNER):
         yield from (p for p in folder.glob(pattern) if not p.is_symlink() and (p.is_file() or p.is_dir()))
 
 
-def _owned(path: Path, chosen_with: str) -> os.stat_result:
+def _stat_if_owned(path: Path, chosen_with: str) -> os.stat_result:
+    """The status of a path. Raises RefusedError if another user owns it."""
     status = path.stat()
     user = os.geteuid()
     if status.st_uid != user:
@@ -91,8 +93,9 @@ def _name(user: int) -> str:
 
 
 def _is_dedicated(folder: Path, store: str) -> bool:
+    """Whether the directory holds only skep's own entries and hidden files."""
     names = {path.name for path in folder.iterdir()}
-    return all(name in OURS or name.startswith((store, ".")) for name in names)
+    return all(name in OWN_ENTRIES or name.startswith((store, ".")) for name in names)
 
 
 def _restrict(path: Path, status: os.stat_result) -> None:
@@ -157,6 +160,7 @@ def check_alone(controller: str, homes: Iterable[str]) -> None:
 
 
 def _describe(text: bytes) -> str:
+    """Describe the lock's holder from the content of the lock file."""
     try:
         held = json.loads(text)
         since = datetime.fromtimestamp(held["since"], UTC)
@@ -196,7 +200,10 @@ KEY_FILE = "secret.key"
 
 
 class StoredSecrets:
-    """Implements ports.Secrets with a key that is made at the first use and never replaced."""
+    """Keyed hashes and the SSH seed, from a key that is made at the first use and never replaced.
+
+    Implements `ports.Secrets`.
+    """
 
     def __init__(self, key: bytes) -> None:
         self._key = key

@@ -2,6 +2,9 @@
 
 A label of the *head* config holds the manifest, and an update of that label by its version is the compare-and-set.
 The manifest has the latest changes, and lists the segments with all older ones. The content of a config is immutable.
+
+`swarm_format.py` defines the manifest and its encryption, `swarm_segments.py` writes and merges the segments, and
+`swarm_managers.py` finds a manager that responds.
 """
 
 from collections.abc import Sequence
@@ -16,7 +19,7 @@ from skep.store.memory import Mirror
 from skep.store.replicated import Changes, Head, Update, decode_head, encode_head
 from skep.store.swarm_format import Cipher, Entries, Manifest, Run, segments_of, weight
 from skep.store.swarm_managers import Managers
-from skep.store.swarm_segments import STORE_LABEL, Segments, Upkeep
+from skep.store.swarm_segments import STORE_LABEL, Compactor, Segments
 
 MANIFEST_LABEL = "skep.store.manifest"
 
@@ -44,22 +47,25 @@ class Position:
 
 
 class SwarmDriver:
-    """Implements StoreDriver. The caller closes the engines."""
+    """Reads and commits a ReplicatedStore in a Swarm's configs. Implements `StoreDriver`. The caller closes the
+    engines.
+    """
 
     batch_max = (1000, 512 * 1024)
 
     def __init__(self, managers: Sequence[Engine], name: str, key: bytes) -> None:
-        """`name` is the controller's. Does no I/O. Raises RefusedError for a key that is too short."""
+        """Set up the driver for the controller `name`. Does no I/O. Raises RefusedError for a key that is too short."""
         short = name if len(name) <= _NAME_MAX else f"{name[: _NAME_MAX - 9]}-{sha256(name.encode()).hexdigest()[:8]}"
         self._controller = name
         self._name = f"skep-store-{short}"
         self._cipher = Cipher(key, self._name)
         self._managers = Managers(managers)
         self._segments = Segments(self._managers, self._cipher, name, f"skep-segment-{short}-")
-        self._upkeep = Upkeep(self._segments)
-        self._written: str | None = None
+        self._compactor = Compactor(self._segments)
+        self._written: str | None = None  # the label of this driver's last commit, if that has succeeded
 
     async def read(self, known: Position | None) -> Update[Position]:
+        """Read the manifest, and load the changes since `known`. Starts over if a merge removes a segment meanwhile."""
         known = known or Position()
         loaded: dict[Run, Entries] = {}
         _, position = await self._current(known)
@@ -76,16 +82,20 @@ class SwarmDriver:
         raise UnavailableError("the store in the Swarm changes faster than it can be loaded")
 
     async def commit(self, known: Position, head: Head, changes: Changes, documents: Mirror) -> Position:
-        """Reads the head first, because the response to an update lacks the new version."""
+        """Write a new manifest, and before it a segment if the recent changes have grown too large.
+
+        Reads the head first, because the response to an update lacks the new version.
+        """
         config, current = await self._current(known)
         if current.label != known.label:
             raise ConflictError("another server has changed the store")
         before = known.manifest
-        proposal = self._upkeep.proposal()
+        proposal = self._compactor.proposal()
         writers = before.next_writers(is_same=known.label == self._written)
         self._written = None
-        runs = older = proposal.applied_to(before.runs)
-        recent = before.recent | {key: _entry(one, documents.get(key)) for key, one in changes.items()}
+        older = proposal.applied_to(before.runs)
+        runs = older
+        recent = before.recent | {key: _entry(document, documents.get(key)) for key, document in changes.items()}
         if weight(recent) > (RECENT_WEIGHT if changes else IDLE_WEIGHT):
             runs = (*runs, await self._segments.write(recent, before.sequence + 1))
             recent = {}
@@ -93,13 +103,14 @@ class SwarmDriver:
         label = self._cipher.seal_manifest(manifest)
         await self._managers.write(partial(self._replace, config, label))
         self._written = label
-        self._upkeep.committed(older, set(proposal.suspects) - segments_of(runs), documents)
+        self._compactor.committed(older, set(proposal.suspects) - segments_of(runs), documents)
         return Position(label, manifest, head)
 
     async def close(self) -> None:
-        await self._upkeep.abandon()
+        await self._compactor.abandon()
 
     async def _replace(self, config: ClusterObject | None, label: str, engine: Engine) -> None:
+        """Create the head config, or update its label. Raises ConflictError if the config has changed."""
         labels = {STORE_LABEL: self._controller, MANIFEST_LABEL: label}
         if config is None:
             await engine.create_data("config", {"Name": self._name, "Labels": labels}, _HEAD_CONTENT)
@@ -110,13 +121,14 @@ class SwarmDriver:
             raise ConflictError(f"config {self._name} was removed") from error
 
     async def _current(self, known: Position) -> tuple[ClusterObject | None, Position]:
-        """The head config and its state. Any state but this driver's last successful commit ends its upkeep."""
+        """The head config and its state. Any state but this driver's last successful commit ends its merges."""
         try:
             config, position = await self._managers.read(partial(self._inspect, known), unanimous=True)
         except NotFoundError:
-            config, position = None, Position()
+            config = None
+            position = Position()
         if position.label != self._written:
-            await self._upkeep.abandon()
+            await self._compactor.abandon()
         return config, position
 
     async def _inspect(self, known: Position, engine: Engine) -> tuple[ClusterObject | None, Position]:
@@ -131,17 +143,22 @@ class SwarmDriver:
         return config, Position(label, manifest, decode_head(manifest.head))
 
     async def _update(self, known: Position, position: Position, loaded: dict[Run, Entries]) -> Update[Position]:
-        """Loads the newest runs first, since merges replace them soonest. The oldest run lacks the deletions."""
+        """The changes from `known` to `position`. `loaded` keeps the runs of earlier attempts.
+
+        Loads the newest runs first, since merges replace them soonest. The oldest run lacks the deletions.
+        """
         old = known.manifest
         new = position.manifest
         if position.label and position.label == known.label:
             return Update(known, known.head, {})
-        is_complete = not new.continues(old) or any(run.until > old.sequence for run in new.runs[:1])
+        has_missed_deletions = bool(new.runs) and new.runs[0].until > old.sequence
+        is_complete = not new.continues(old) or has_missed_deletions
         runs = [run for run in new.runs if is_complete or run.until > old.sequence]
         for run in reversed(runs):
             if run not in loaded:
                 loaded[run] = await self._segments.read(run)
-        entries = {key: entry for part in (*map(loaded.__getitem__, runs), new.recent) for key, entry in part.items()}
+        oldest_first = [*(loaded[run] for run in runs), new.recent]
+        entries = {key: entry for part in oldest_first for key, entry in part.items()}
         changes = {
             key: None if isinstance(entry, int) else Versioned(key, entry[1], entry[0])
             for key, entry in entries.items()
@@ -151,4 +168,7 @@ class SwarmDriver:
 
 
 def _entry(new: Versioned | None, old: Versioned | None) -> tuple[int, bytes] | int:
-    return (new.version, new.value) if new else len(old.value) if old else 0
+    """The entry for a change: the new version and value, or for a deletion the size of the old document."""
+    if new:
+        return new.version, new.value
+    return len(old.value) if old else 0

@@ -1,4 +1,9 @@
-"""The encrypted form of a store in Swarm configs: a manifest, and runs of changes in segments."""
+"""The encrypted form of a store in Swarm configs.
+
+A *run* is a batch of changes that is written once. It is split into *segments*, each the content of one config.
+The *manifest* lists the runs, and holds the changes that are newer than all of them. To *seal* is to compress
+and encrypt.
+"""
 
 import asyncio
 import secrets
@@ -25,6 +30,7 @@ WRITERS_MAX = 4
 _FORMAT = "1"
 _SALT_BYTES = 24
 _NONCE = bytes(12)
+"""A fixed nonce is safe, because no key encrypts more than one message."""
 _SLICE_BYTES = 128 * 1024
 """Compressed in a few milliseconds."""
 
@@ -69,7 +75,7 @@ class Manifest(Struct, frozen=True):
 
 
 def segments_of(runs: Sequence[Run]) -> set[str]:
-    """The IDs of their configs."""
+    """The config IDs of all segments of these runs."""
     return {segment for run in runs for segment in run.segments}
 
 
@@ -77,7 +83,9 @@ class Cipher:
     """Compresses, then encrypts with AES-256-GCM. Each message has its own key, from HKDF with a random salt."""
 
     def __init__(self, key: bytes, name: str) -> None:
-        """`name` is the store's head config."""
+        """Raises RefusedError for a key that is too short. The keys of all messages depend on `name`, the head
+        config's.
+        """
         if len(key) < KEY_BYTES_MIN:
             raise RefusedError(
                 f"the store key has {len(key)} bytes, and needs at least {KEY_BYTES_MIN}: "
@@ -87,11 +95,11 @@ class Cipher:
         self._name = name
 
     def seal_manifest(self, manifest: Manifest) -> str:
-        """The value of a label. It differs at every call."""
+        """Encrypt a manifest as the value of a label. The result differs at every call."""
         return f"{_FORMAT}:{b64encode(self._seal('manifest', zlib.compress(msgpack.encode(manifest)))).decode()}"
 
     def open_manifest(self, label: str) -> Manifest:
-        """Raises RefusedError for a wrong key, a newer format or damage."""
+        """Decrypt the value of a label. Raises RefusedError for a wrong key, a newer format or damage."""
         format, _, text = label.partition(":")
         if format.isdecimal() and format != _FORMAT:
             raise RefusedError(
@@ -108,7 +116,10 @@ class Cipher:
             raise RefusedError(f"config {self._name} is not the head of a skep store, or is damaged") from error
 
     async def seal_run(self, entries: Entries) -> Sequence[bytes]:
-        """The contents of the segments. Other tasks run in between, since a large run takes a second to compress."""
+        """Encrypt a run, and return the contents of its segments.
+
+        Other tasks run in between, since a large run takes a second to compress.
+        """
         plain = memoryview(msgpack.encode(entries))
         compressor = zlib.compressobj()
         packed = bytearray()
@@ -119,7 +130,7 @@ class Cipher:
         return [sealed[at : at + SEGMENT_BYTES] for at in range(0, len(sealed), SEGMENT_BYTES)]
 
     def open_run(self, segments: Sequence[bytes]) -> Entries:
-        """Raises RefusedError for damage."""
+        """Decrypt a run from the contents of its segments. Raises RefusedError for damage."""
         try:
             plain = zlib.decompress(self._open("run", b"".join(segments)))
             return msgpack.decode(plain, type=dict[str, tuple[int, bytes] | int])

@@ -1,4 +1,7 @@
-"""The segments of a store in a Swarm: immutable configs, which the writer merges and collects in the background."""
+"""The segments of a store in a Swarm: immutable configs, which the writer merges and collects in the background.
+
+A *run* is a batch of changes, stored in one or more segments. Its *weight* is its size before compression.
+"""
 
 import asyncio
 import secrets
@@ -46,14 +49,14 @@ class Segments:
         return Run(tuple(ids), until, weight(entries))
 
     async def read(self, run: Run) -> Entries:
-        """Raises NotFoundError if a segment is gone."""
+        """The changes in a run. Raises NotFoundError if a segment is gone."""
         return self._cipher.open_run([await self._managers.read(partial(_content, id)) for id in run.segments])
 
     async def existing(self) -> set[str]:
         """The IDs of all segments. Docker lists configs with their content, so this takes the engine's own timeout."""
         configs = await self._managers.preferred.cluster_objects("config")
-        ours = [one for one in configs if one.labels.get(STORE_LABEL) == self._controller]
-        return {one.id for one in ours if one.name.startswith(self._prefix)}
+        ours = [config for config in configs if config.labels.get(STORE_LABEL) == self._controller]
+        return {config.id for config in ours if config.name.startswith(self._prefix)}
 
     async def remove(self, id: str) -> None:
         await self._managers.write(lambda engine: engine.remove_data(ClusterObject("config", id, id, {})))
@@ -79,14 +82,16 @@ class Proposal:
     suspects: Collection[str] = ()
 
     def applied_to(self, runs: tuple[Run, ...]) -> tuple[Run, ...]:
+        """The runs, with the merged one in the place of those that it replaces."""
         if self.merged is None:
             return runs
         first = runs.index(self.replaced[0])
         return (*runs[:first], self.merged, *runs[first + len(self.replaced) :])
 
 
-class Upkeep:
-    """Merges and collects during one unbroken series of commits by this server, one task at a time.
+class Compactor:
+    """Merges runs and removes unused segments, one task at a time, during one unbroken series of commits by this
+    server.
 
     A segment is removed only if it existed before a commit began, and that commit has succeeded without it. No later
     commit can add it: a commit that was on its way has lost its compare-and-set, and a merge ends with its series.
@@ -128,6 +133,7 @@ class Upkeep:
     async def _work(
         self, garbage: Collection[str], runs: tuple[Run, ...], first: int, everything: Sequence[Versioned] | None
     ) -> Proposal:
+        """Remove the garbage, list the segments if that is due, and merge the runs from index `first` on."""
         try:
             for id in sorted(garbage):
                 with suppress(ConflictError):  # a service refers to it
@@ -145,19 +151,23 @@ class Upkeep:
         return Proposal()
 
     async def _scan(self, runs: Sequence[Run]) -> set[str]:
+        """The IDs of all existing segments. Notes whether one that `runs` need is missing."""
         existing = await self._segments.existing()
         self._commits_to_scan = SCAN_COMMITS
         self._is_damaged = self._is_damaged or not segments_of(runs) <= existing
         return existing
 
     async def _merge(self, runs: Sequence[Run], everything: Sequence[Versioned] | None) -> Run:
-        """The oldest run is written from memory. This drops the deletions, and replaces segments that were lost."""
+        """Write one run that replaces `runs`. `everything` has all documents if the oldest run is among them.
+
+        The oldest run is written from memory. This drops the deletions, and replaces segments that were lost.
+        """
         entries: dict[str, tuple[int, bytes] | int] = {}
         if everything is None:
             for run in runs:
                 entries |= await self._segments.read(run)
             return await self._segments.write(entries, runs[-1].until)
-        entries = {one.key: (one.version, one.value) for one in everything}
+        entries = {document.key: (document.version, document.value) for document in everything}
         merged = await self._segments.write(entries, runs[-1].until)
         self._is_damaged = False
         return merged
