@@ -54,7 +54,10 @@ def exchange(connection: socket, request: Request, receive: Receive | None = Non
 
 
 class Stream:
-    """Sends a request, and reads the head of its response. The names of the headers are in lower case."""
+    """A response whose body is read on demand. The constructor sends the request, and reads the status and headers.
+
+    The names of the headers are in lower case.
+    """
 
     def __init__(self, connection: socket, request: Request, receive: Receive | None = None) -> None:
         self._wire = _Wire(connection, receive or connection.recv)
@@ -69,7 +72,8 @@ class Stream:
 
     def read(self) -> bytes:
         """The whole body."""
-        return self._body(lambda: b"".join(iter(lambda: self._response.read(READ_BYTES), b"")))
+        chunks = iter(lambda: self._response.read(READ_BYTES), b"")
+        return self._body(lambda: b"".join(chunks))
 
     def lines(self) -> Iterator[bytes]:
         """The lines of the body as they arrive. The size limit applies to each line, so the body may be endless."""
@@ -84,6 +88,7 @@ class Stream:
 
     @contextmanager
     def _reading(self, bytes_max: int, too_long: str) -> Iterator[None]:
+        """Limit the bytes that the block may read, and convert the errors of `http.client`."""
         self._wire.bytes_left = bytes_max
         self._wire.too_long = too_long
         try:
@@ -123,12 +128,12 @@ class _Wire(io.RawIOBase):
             raise ResponseError(self.too_long)
         data = self._receive(len(buffer))
         buffer[: len(data)] = data
-        self.bytes_left = self.bytes_left - len(data)
+        self.bytes_left -= len(data)
         self.has_ended = not data
         return len(data)
 
     def close(self) -> None:
-        """The connection belongs to the caller."""
+        """Do nothing: the connection belongs to the caller."""
 
 
 def _send(wire: _Wire, request: Request) -> HTTPResponse:

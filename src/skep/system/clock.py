@@ -5,7 +5,7 @@ import time
 
 
 class SystemClock:
-    """Implements ports.Clock. `monotonic_s` stops while the host is suspended."""
+    """The real clock. Implements `ports.Clock`. `monotonic_s` stops while the host is suspended."""
 
     def monotonic_s(self) -> float:
         return time.monotonic()
@@ -18,7 +18,7 @@ class SystemClock:
 
 
 class BootClock(SystemClock):
-    """Keeps counting while the host is suspended, so that a lease expires meanwhile."""
+    """A clock that keeps counting while the host is suspended, so that a lease expires meanwhile."""
 
     def monotonic_s(self) -> float:
         return time.clock_gettime(time.CLOCK_BOOTTIME)

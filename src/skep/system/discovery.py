@@ -23,7 +23,9 @@ class Endpoint:
 
 def find_plugin(folder: Path, name: str, on_invalid: Callable[[str], None] = lambda _: None) -> Endpoint | None:
     """Look for the socket `name`, then for `name.listen`. Calls `on_invalid` with the path of an unusable file."""
-    return (_endpoint(folder, name, on_invalid) or _endpoint(folder, name + LISTEN, on_invalid)) if name else None
+    if not name:
+        return None
+    return _endpoint(folder, name, on_invalid) or _endpoint(folder, name + LISTEN, on_invalid)
 
 
 def list_plugins(folder: Path, on_invalid: Callable[[str], None] = lambda _: None) -> list[Endpoint]:
@@ -33,7 +35,7 @@ def list_plugins(folder: Path, on_invalid: Callable[[str], None] = lambda _: Non
 
 
 def _endpoint(folder: Path, file: str, on_invalid: Callable[[str], None]) -> Endpoint | None:
-    """As in InfraKit, a symbolic link to a socket is not a plugin."""
+    """The plugin behind one file of the folder, or None. As in InfraKit, a symbolic link to a socket is none."""
     path = str(folder / file)
     name = file.removesuffix(LISTEN)
     try:
@@ -52,6 +54,7 @@ def _endpoint(folder: Path, file: str, on_invalid: Callable[[str], None]) -> End
 
 
 def _remote_endpoint(name: str, path: str) -> Endpoint | None:
+    """The plugin whose URL is in a `.listen` file, or None if the file has none."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)  # a named pipe must not block
         try:

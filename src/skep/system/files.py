@@ -71,7 +71,10 @@ def try_lock(descriptor: int) -> bool:
 
 
 def unreadable(what: str, path: str, error: OSError) -> str:
-    """`can't read the key /x/key.pem: Permission denied (mode 0600, uid 0; this process is uid 1000)`."""
+    """The message for a file that cannot be read.
+
+    For example: `can't read the key /x/key.pem: Permission denied (mode 0600, uid 0; this process is uid 1000)`.
+    """
     return f"can't read the {what} {path}: {error.strerror}{owner(path, error)}"
 
 

@@ -41,11 +41,11 @@ def default_state_dir(environ: Mapping[str, str], uid: int) -> Path:
 
 
 def state_dir(environ: Mapping[str, str], uid: int) -> Path:
-    """`$SKEP_STATE_DIR`, otherwise the default."""
+    """The state directory: `$SKEP_STATE_DIR`, otherwise the default."""
     named = environ.get("SKEP_STATE_DIR")
     return expanded(named) if named else default_state_dir(environ, uid)
 
 
 def plugins_folder(environ: Mapping[str, str]) -> Path:
-    """`$INFRAKIT_PLUGINS_DIR`, otherwise `~/.infrakit/plugins`."""
+    """The folder of InfraKit's plugins: `$INFRAKIT_PLUGINS_DIR`, otherwise `~/.infrakit/plugins`."""
     return Path(environ.get("INFRAKIT_PLUGINS_DIR") or home_folder("INFRAKIT_PLUGINS_DIR") / ".infrakit/plugins")

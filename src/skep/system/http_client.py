@@ -34,7 +34,7 @@ def system_tls_context() -> ssl.SSLContext:
 # --- Fetching text by URL
 
 BYTES_MAX = 1024 * 1024
-"""More than four times the largest init script that a cloud accepts."""
+"""The size limit of a fetched text. More than four times the largest init script that a cloud accepts."""
 
 TIMEOUT_S = 10.0
 """Total time for one fetch, which delays the creation of a machine."""
@@ -44,7 +44,10 @@ AT_ONCE = 8
 
 
 class UrlFetch:
-    """Implements ports.Fetch for files and HTTP. Nothing is cached, so that a fixed template applies at once."""
+    """Fetches text from files and over HTTP. Implements `ports.Fetch`.
+
+    Nothing is cached, so that a fixed template applies at once.
+    """
 
     def __init__(self, timeout_s: float = TIMEOUT_S, bytes_max: int = BYTES_MAX) -> None:
         self._timeout_s = timeout_s
@@ -119,9 +122,13 @@ def _check_status(shown: str, status: int) -> None:
 
 
 def connection_cause(error: OSError) -> str:
-    """asyncio words a refused connection as `Connect call failed`."""
-    is_system = error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError)
-    return os.strerror(error.errno or 0) if is_system else error.strerror or str(error)
+    """Why a connection has failed, in the system's words.
+
+    asyncio words a refused connection as `Connect call failed`.
+    """
+    if error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError):
+        return os.strerror(error.errno)
+    return error.strerror or str(error)
 
 
 # --- Size limits, because a server may send without end

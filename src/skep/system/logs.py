@@ -44,7 +44,8 @@ class Log:
         if level < self.lowest:
             return
         error = fields.pop("exc_info", None)
-        error = sys.exception() if error is True else error
+        if error is True:
+            error = sys.exception()
         now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
         line = fields | {"event": event, "level": logging.getLevelName(level).lower(), "timestamp": now}
         if isinstance(error, BaseException):
@@ -111,8 +112,12 @@ def _log_warning(message: Warning | str, category: type[Warning], *place: object
 
 
 def configure(level: str, format: str = "console", reword: Callable[[Line], Line] = dict) -> None:
-    """`level` as in logging (info, debug, …); `format` is console or json. `reword` may change each line."""
+    """Set up the log, and send the warnings of libraries to it.
+
+    `level` is named as in `logging` (info, debug, …). `format` is console or json. `reword` may change each line.
+    """
     write = _write_json if format == "json" else _write_console
-    log.lowest, log.write = logging.getLevelNamesMapping()[level.upper()], lambda line: write(reword(line))
+    log.lowest = logging.getLevelNamesMapping()[level.upper()]
+    log.write = lambda line: write(reword(line))
     logging.lastResort = _LibraryLines(logging.WARNING)
     warnings.showwarning = _log_warning

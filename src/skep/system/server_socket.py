@@ -56,12 +56,14 @@ def socket_fault(path: str, error: OSError, environ: Mapping[str, str]) -> str:
         return _denied(path)
     own = usual_state_dir(environ, os.geteuid())
     other = _state_before_sudo(environ) if own == SYSTEM_STATE_DIR else SYSTEM_STATE_DIR
-    if path != os.path.join(own, SOCKET_NAME) or not other or not _may_have_server(other):
+    is_default_socket = path == os.path.join(own, SOCKET_NAME)
+    if not (is_default_socket and other and _may_have_server(other)):
         return ""
     socket = os.path.join(other, SOCKET_NAME)
-    advice = (
-        _denied(socket) if is_closed(socket) else f"To use it, name its state directory or its socket, such as {socket}"
-    )
+    if is_closed(socket):
+        advice = _denied(socket)
+    else:
+        advice = f"To use it, name its state directory or its socket, such as {socket}"
     return f"no server listens on {path}, but this host has the state of another one in {other}:\n{advice}"
 
 
@@ -71,6 +73,7 @@ def is_closed(socket: str) -> bool:
 
 
 def _state_before_sudo(environ: Mapping[str, str]) -> str:
+    """The usual state directory of the user who ran sudo, or an empty string."""
     user = environ.get("SUDO_USER", "root")
     return "" if user == "root" else os.path.expanduser(f"~{user}/.local/state/skep")
 
@@ -88,6 +91,7 @@ def _closed_folder(path: str) -> str:
 
 
 def _may_have_server(state: str) -> bool:
+    """Whether a state directory has a socket or settings, or is closed to this user."""
     socket = os.path.join(state, SOCKET_NAME)
     config = os.path.join(state, CONFIG_NAME)
     return os.path.exists(socket) or os.path.exists(config) or _closed_folder(socket) == state

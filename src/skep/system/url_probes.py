@@ -25,7 +25,10 @@ _LOOKUPS = ThreadPoolExecutor(8, "url-lookup")
 
 
 class HttpProbes:
-    """Implements ports.UrlProbes. It reads no body, and uses no proxy or login from the environment."""
+    """Probes URLs over HTTP. Implements `ports.UrlProbes`.
+
+    It reads no body, and uses no proxy or login from the environment.
+    """
 
     def __init__(self, timeout_s: float = PROBE_S) -> None:
         self._timeout_s = timeout_s
@@ -52,7 +55,10 @@ def _session(check: UrlCheck) -> aiohttp.ClientSession:
 
 
 async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
-    """A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service."""
+    """Request the URL, and follow redirects within its origin.
+
+    A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service.
+    """
     url = URL(check.url)
     remark = f", after {REDIRECTS_MAX} redirects"
     for _ in range(REDIRECTS_MAX + 1):
@@ -70,6 +76,7 @@ async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
 
 
 async def _get(session: aiohttp.ClientSession, url: URL, connect_to: str) -> "_Response":
+    """Request `url`, from the address `connect_to` if one is given. The Host header and the TLS name stay the URL's."""
     peer = URL(f"//{connect_to}") if connect_to else url
     async with session.get(
         url.with_host(peer.raw_host or "").with_port(peer.explicit_port or url.port),
@@ -82,7 +89,10 @@ async def _get(session: aiohttp.ClientSession, url: URL, connect_to: str) -> "_R
 
 
 def _failure(error: Exception) -> UrlReply:
-    """The texts of the library's errors repeat the URL, with its query."""
+    """The reply for a failed request, in skep's own words.
+
+    The texts of the library's errors repeat the URL, with its query.
+    """
     match error:
         case aiohttp.ClientConnectorCertificateError():
             why = getattr(error.certificate_error, "verify_message", "it is invalid").rstrip(".")
@@ -99,18 +109,21 @@ def _failure(error: Exception) -> UrlReply:
 
 
 class _Response(aiohttp.ClientResponse):
-    """Notes the certificate first, because a short response gives up its connection at once."""
+    """A response that notes the certificate's validity first, because a short one gives up its connection at once."""
 
     valid_s: tuple[float, float] | None = None
 
     async def start(self, connection: Connection) -> aiohttp.ClientResponse:
-        if certificate := connection.transport and connection.transport.get_extra_info("peercert"):
+        certificate = connection.transport.get_extra_info("peercert") if connection.transport else None
+        if certificate:
             start_s, end_s = (ssl.cert_time_to_seconds(certificate[name]) for name in ("notBefore", "notAfter"))
             self.valid_s = float(start_s), float(end_s)
         return await super().start(connection)
 
 
 class _Resolver(AbstractResolver):
+    """Resolves host names on the threads of _LOOKUPS."""
+
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:

@@ -1,1 +1,8 @@
-"""Other hosts, through OpenSSH's client. Engines and plugins share its connections."""
+"""Access to other hosts through OpenSSH's client, so that the user's own ssh config, keys and agent apply.
+
+`connections.py` logs in, and runs commands over connections that engines and plugins share. `login_errors.py`
+explains a failed login. `keys.py` holds the keys for the machines that skep creates. `host_control.py` runs the
+commands and reboots of maintenance, in a way that survives a lost connection and never runs a command twice.
+
+Read `connections.py` first.
+"""

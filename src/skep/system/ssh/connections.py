@@ -1,7 +1,7 @@
 """Runs commands on other hosts through OpenSSH's client, over connections that all callers share.
 
 A login starts a *master*: an ssh process that keeps the connection. Each command is a *session* on a master, and
-costs no login. `ssh_errors.py` explains a failed login.
+costs no login. `login_errors.py` explains a failed login.
 """
 
 import asyncio
@@ -67,8 +67,11 @@ SSH_FAILED = 255
 _FOLDER_BYTES_MAX = 60
 """A socket's path has at most 107 bytes, and skep and ssh add 37 to the temporary directory."""
 _NO_SESSION = "skep-no-session"
+"""Appears in stderr if the master has refused a session."""
 _BEGIN = "skep-script-begins"
+"""Separates a script's output from that of the login shell."""
 _OWN_255 = "skep-script-exits-255"
+"""Appears in stderr if the exit code 255 is the script's, and no error of ssh."""
 
 _NO_LOGIN = ("-o", "ControlMaster=no", "-o", f"ProxyCommand=sh -c 'echo {_NO_SESSION} 3>&1 >&2'")
 """If its master refuses, ssh would log in by itself. This proxy command prevents that, and leaves a mark. It keeps its
@@ -101,7 +104,10 @@ class Completed:
 
 
 def as_root(target: SshTarget, command: str) -> str:
-    """`command` under sudo, unless the login is root. Only the host knows that, since ssh's config may set the user."""
+    """Wrap `command` in sudo, unless the login is root.
+
+    The host makes that decision, since ssh's config may set the user.
+    """
     if target.user == "root":
         return command
     return f"""sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; exec "$@"' sh {command}"""
@@ -116,24 +122,35 @@ def _destination(target: SshTarget) -> list[str]:
     options = _options(
         BatchMode="yes", ControlPersist="no", ClearAllForwardings="yes", RemoteCommand="none", PermitLocalCommand="no"
     )
-    login = [*(("-l", target.user) if target.user else ()), *(("-p", str(target.port)) if target.port else ())]
+    login = []
+    if target.user:
+        login += ["-l", target.user]
+    if target.port:
+        login += ["-p", str(target.port)]
     return [*options, "-T", *login, "--", target.host]
 
 
 def _environment() -> dict[str, str]:
-    """No jump host may prompt. ssh runs proxy commands with $SHELL, which is `nologin` for a service's user."""
+    """The environment for ssh, in which no jump host may prompt.
+
+    ssh runs proxy commands with $SHELL, which is `nologin` for a service's user.
+    """
     has_shell = Path(os.environ.get("SHELL", "")).name not in ("nologin", "false")
-    return {**os.environ, "SSH_ASKPASS_REQUIRE": "never", **({} if has_shell else {"SHELL": "/bin/sh"})}
+    environment = {**os.environ, "SSH_ASKPASS_REQUIRE": "never"}
+    if not has_shell:
+        environment["SHELL"] = "/bin/sh"
+    return environment
 
 
 def _private_folder() -> Path:
+    """A new private folder for a master's socket, with a path that is short enough and has no `%` for ssh to expand."""
     usual = tempfile.gettempdir()
     fits = len(os.fsencode(usual)) <= _FOLDER_BYTES_MAX and "%" not in usual
     return Path(tempfile.mkdtemp(prefix="skep-ssh-", dir=usual if fits else "/tmp"))
 
 
 class _Output:
-    """The end of all that arrives on a socket."""
+    """Collects what arrives on a socket, and keeps only the last `bytes_max` bytes."""
 
     def __init__(self, bytes_max: int) -> None:
         self._data = bytearray()
@@ -225,11 +242,14 @@ class _Master:
         self.used = 0
         self.limit = SESSIONS_MAX
         self.child: _Child | None = None
-        self._lifeline, self._theirs = socket.socketpair()
+        self._lifeline, self._theirs = socket.socketpair()  # the stdin of _KEEPER: closing it ends the master
         self._idle: asyncio.TimerHandle | None = None
 
     def write_keys(self, private_key: bytes, host_key: bytes) -> list[str]:
-        """Returns the options for a machine that skep created. Without a `host_key`, the first one is accepted."""
+        """Write the key files for a machine that skep created, and return the ssh options that use them.
+
+        Without a `host_key`, the first one is accepted.
+        """
         for name, content in (("key", private_key), ("known", host_key)):
             self.control.with_name(name).touch(0o600)
             self.control.with_name(name).write_bytes(content)
@@ -250,7 +270,7 @@ class _Master:
         return self.control.with_name("known").read_bytes()
 
     async def log_in(self, command: Sequence[str], target: SshTarget) -> str | None:
-        """None once sessions can start. If ssh ends instead, returns its log."""
+        """Start the master. Returns None once sessions can start. If ssh ends instead, returns its log."""
         options = _options(
             ConnectTimeout=CONNECT_TIMEOUT_S,
             ServerAliveInterval=ALIVE_INTERVAL_S,
@@ -282,6 +302,7 @@ class _Master:
             self._idle.cancel()
 
     def give_back(self, *, was_refused: bool = False) -> None:
+        """Free a session. A refusal shows sshd's limit, which is lowered to the sessions in use."""
         self.used -= 1
         if was_refused:
             self.limit = min(self.limit, self.used)
@@ -315,6 +336,7 @@ class _Host:
 
     @property
     def is_pausing(self) -> bool:
+        """Whether the last login was denied less than DENIED_PAUSE_S ago."""
         is_denied = self.failure is not None and self.failure.cause is SshCause.LOGIN_DENIED
         return is_denied and time.monotonic() - self.tried_s < DENIED_PAUSE_S
 
@@ -330,9 +352,10 @@ class Ssh:
         keys: MachineKeys | None = None,
         is_installed: bool = False,
     ) -> None:
-        """`command` is the OpenSSH client with any extra options. `fence` is called before each script.
+        """Set up the pool, without connecting.
 
-        `keys` are used for the targets that name a machine, and for no others.
+        `command` is the OpenSSH client with any extra options. `fence` is called before each script, and raises if this
+        server may no longer act. `keys` are used for the targets that name a machine, and for no others.
         `is_installed`: `skep install` has set up the logins, and so mends them.
         """
         self._command = tuple(command)
@@ -427,22 +450,25 @@ class Ssh:
             host.masters = [master for master in host.masters if master.limit or master.used]
             if master := next((master for master in host.masters if master.free), None):
                 master.take()
-                if host.failure is None and sum(one.free for one in host.masters) < SESSIONS_SPARE:
-                    self._login_of(target, host)
+                if host.failure is None and sum(other.free for other in host.masters) < SESSIONS_SPARE:
+                    self._ensure_login(target, host)
                 return master
             if patience_s is None or not host.is_pausing:
-                await asyncio.wait([self._login_of(target, host)], timeout=patience_s if host.failure else None)
+                login = self._ensure_login(target, host)
+                await asyncio.wait([login], timeout=patience_s if host.failure else None)
             if host.failure is not None:
                 raise SshError(host.failure.cause, str(host.failure), host.failure.locked_key)
         raise SshError(SshCause.UNREACHABLE, "skep has closed the connection")
 
-    def _login_of(self, target: SshTarget, host: _Host) -> asyncio.Task[None]:
+    def _ensure_login(self, target: SshTarget, host: _Host) -> asyncio.Task[None]:
+        """The host's running login, which is started if there is none."""
         if host.login is None or host.login.done():
             host.login = asyncio.create_task(self._add_master(target, host))
             self._track(host.login)
         return host.login
 
     async def _add_master(self, target: SshTarget, host: _Host) -> None:
+        """Log in, and record the new master or the failure in `host`."""
         try:
             async with asyncio.timeout(LOGIN_TIMEOUT_S):
                 master = await self._log_in(target)
@@ -463,6 +489,7 @@ class Ssh:
         return "" if shutil.which(self._command[0]) else str(self._cannot_run("not found: install the OpenSSH client"))
 
     async def _log_in(self, target: SshTarget) -> _Master:
+        """Log in, and retry if sshd drops the connection. After a denial, use a master that the user keeps open."""
         if fault := self.fault():
             raise SshError(SshCause.NO_CLIENT, fault)
         log: str | None = ""
@@ -470,7 +497,8 @@ class Ssh:
             await asyncio.sleep(attempt * random.uniform(0.1, 0.5))
             master = _Master()
             try:
-                if (log := await self._attempt(master, target)) is None:
+                log = await self._try_login(master, target)
+                if log is None:
                     return master
             except BaseException:
                 master.stop()
@@ -497,14 +525,20 @@ class Ssh:
         finally:
             check.kill()
 
-    async def _attempt(self, master: _Master, target: SshTarget) -> str | None:
-        """A machine's host key is kept only after a successful login, and before the first session."""
+    async def _try_login(self, master: _Master, target: SshTarget) -> str | None:
+        """Log in once. Returns None on success, and otherwise ssh's log.
+
+        A machine's host key is kept only after a successful login, and before the first session.
+        """
         if not target.machine or self._keys is None:
             return await master.log_in(self._command, target)
         known = await self._keys.host_key(target.machine)
-        log = await master.log_in([*self._command, *master.write_keys(self._keys.private_key(), known)], target)
-        if log is None and (offered := master.take_keys()) and not known:
-            await self._keys.keep_host_key(target.machine, offered)
+        key_options = master.write_keys(self._keys.private_key(), known)
+        log = await master.log_in([*self._command, *key_options], target)
+        if log is None:
+            offered = master.take_keys()
+            if offered and not known:
+                await self._keys.keep_host_key(target.machine, offered)
         return log
 
     def _cannot_run(self, reason: str | None) -> SshError:
@@ -516,7 +550,7 @@ class Ssh:
 
 
 class SshLogins:
-    """Implements ports.MachineLogins."""
+    """Logs in to the machines that skep creates. Implements `ports.MachineLogins`."""
 
     def __init__(self, ssh: Ssh, keys: MachineKeys) -> None:
         self._ssh = ssh
@@ -538,6 +572,7 @@ class SshLogins:
 async def _run_script(
     target: SshTarget, ours: socket.socket, session: Session, text: bytes, timeout_s: float
 ) -> Completed:
+    """Send a script to a session's shell, and collect its result. Raises SshError on a timeout or disconnect."""
     stdout = _Output(OUTPUT_BYTES_MAX)
     try:
         async with asyncio.timeout(timeout_s):

@@ -23,7 +23,7 @@ REBOOTS = "/run/skep-host"
 KEPT_DAYS = 30
 """How long a host remembers that a command has run."""
 CALL_S = 60.0
-PATIENCE_S = 5.0
+LOGIN_RETRY_WAIT_S = 5.0
 """How long a call waits for the next login to a host whose last login failed."""
 APT_LOCK_S = 600
 PORT_S = 3
@@ -74,6 +74,7 @@ case " $* " in *" update "*) ;; *) exec "$name" "$@" ;; esac
 "$name" "$@" && rm -f "$bin/../stale-lists"
 """
 
+# Runs one command in its folder. `mkdir started` succeeds only once, so a second runner exits.
 _RUNNER = """\
 exec 9>lock
 flock -w 30 9 && mkdir started || exit
@@ -91,6 +92,7 @@ rm -f command
 sync .
 """
 
+# Shell functions that precede every script.
 # A scope outlives the login, which systemd-logind may clear away. Unlike a service, needrestart never restarts it.
 _COMMON = f"""\
 set -e
@@ -128,6 +130,7 @@ start() {{
 }}
 """
 
+# Prints the boot ID, and the facts that tell whether a reboot is due.
 # A security update often keeps the Engine's version, and sometimes the kernel's. So replaced files count too.
 _BOOT = r"""
 echo "boot $(cat /proc/sys/kernel/random/boot_id)"
@@ -144,6 +147,7 @@ done
 ! grep -Eqsz '"live-restore"\s*:\s*true' /etc/docker/daemon.json || echo live-restore
 """
 
+# Prints the installed version of the Engine's package, and then the one that an upgrade would install.
 _VERSIONS = """\
 command -v apt-cache >/dev/null || exit 0
 export LC_ALL=C
@@ -156,7 +160,7 @@ for package in docker-ce docker.io moby-engine; do
 done
 """
 
-# Perl is part of every Debian and Ubuntu. A port's last line counts.
+# Tries ports in parallel. Perl is part of every Debian and Ubuntu. A port's last line counts.
 _TRY_PORTS = f"""\
 $| = 1;
 $address = shift;
@@ -173,18 +177,21 @@ for $port (@ARGV) {{
 1 while wait > 0;
 """
 
+# Removes the folders of old commands.
 _SWEEP = f"""\
 for old in $(find {COMMANDS} -mindepth 1 -maxdepth 1 -mtime +{KEPT_DAYS}); do
     [ "$(state "$old")" = {CommandState.RUNNING} ] || rm -rf "$old"
 done
 """
 
+# Removes the text and output of a command that has ended. `started` stays, so that it cannot run again.
 _FORGET = f"""\
 case $(state "$folder") in
     {CommandState.EXITED} | '{CommandState.CUT_OFF}') cd "$folder"; rm -rf command output errors runner apt.conf bin ;;
 esac
 """
 
+# Reboots, unless the host has booted since `$boot` or is shutting down. Reports an earlier attempt that failed.
 _REBOOT = f"""\
 [ "$(cat /proc/sys/kernel/random/boot_id)" = "$boot" ] || exit 0
 ! has_systemd || [ "$(systemctl is-system-running)" != stopping ] || exit 0
@@ -199,7 +206,10 @@ start {REBOOTS}/reboot 'sync; reboot'
 
 
 class SshHostControl:
-    """Implements ports.HostControl. `ssh` calls the fence before each script."""
+    """Runs the steps of maintenance on hosts, as root. Implements `ports.HostControl`.
+
+    Before each script, `ssh` checks that this server may still act.
+    """
 
     def __init__(self, ssh: Ssh) -> None:
         self._ssh = ssh
@@ -214,13 +224,15 @@ class SshHostControl:
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         replies = dict.fromkeys(ports, PortReply.NONE)
         ordered = sorted(ports)
-        for batch in (ordered[first : first + PORTS_AT_ONCE] for first in range(0, len(ordered), PORTS_AT_ONCE)):
+        for first in range(0, len(ordered), PORTS_AT_ONCE):
+            batch = ordered[first : first + PORTS_AT_ONCE]
             if endpoint:
                 script = shlex.join(("perl", "-MIO::Socket::IP", "-e", _TRY_PORTS, "--", address, *map(str, batch)))
                 lines = (await self._run(endpoint, f"try the ports of {address}", script)).splitlines()
                 replies |= {int(port): PortReply(reply) for port, reply in map(str.split, lines)}
-            else:
-                replies |= zip(batch, await asyncio.gather(*(_try_port(address, port) for port in batch)), strict=True)
+            else:  # from this server's own host
+                results = await asyncio.gather(*(_try_port(address, port) for port in batch))
+                replies |= zip(batch, results, strict=True)
         return replies
 
     async def start(self, endpoint: str, id: str, command: str) -> None:
@@ -229,9 +241,9 @@ class SshHostControl:
         await self._run(endpoint, "start the command", f"start {_folder(id)} {shlex.quote(command)}\n{_SWEEP}")
 
     async def command(self, endpoint: str, id: str) -> HostCommand:
-        told = await self._run(endpoint, "read the command's state", f"report {_folder(id)}")
+        report = await self._run(endpoint, "read the command's state", f"report {_folder(id)}")
         try:
-            word, code, output = told.split("\n", 2)
+            word, code, output = report.split("\n", 2)
             state = CommandState(word)
             return HostCommand(state, int(code) if state is CommandState.EXITED else None, _last_lines(output))
         except ValueError:
@@ -245,7 +257,7 @@ class SshHostControl:
 
     async def _run(self, endpoint: str, purpose: str, script: str) -> str:
         target = ssh_target(endpoint)
-        done = await self._ssh.run(target, _COMMON + script, sudo=True, timeout_s=CALL_S, patience_s=PATIENCE_S)
+        done = await self._ssh.run(target, _COMMON + script, sudo=True, timeout_s=CALL_S, patience_s=LOGIN_RETRY_WAIT_S)
         if done.code:
             error = UnavailableError if done.code > SIGNALLED else RejectedError
             why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
@@ -254,7 +266,10 @@ class SshHostControl:
 
 
 async def _try_port(address: str, port: int) -> PortReply:
-    """A host reaches its own ports without forwarding and past its firewall, so that proves nothing."""
+    """Try a port from this host.
+
+    A host reaches its own ports without forwarding and past its firewall, so that proves nothing.
+    """
     reply = PortReply.NONE
     with suppress(OSError):
         async with asyncio.timeout(PORT_S):
@@ -272,7 +287,8 @@ async def _try_port(address: str, port: int) -> PortReply:
 def read_boot(output: str) -> HostBoot:
     """Parse the lines of the script that describes a boot."""
     values: defaultdict[str, list[str]] = defaultdict(list)
-    for key, _, value in (line.partition(" ") for line in output.splitlines()):
+    for line in output.splitlines():
+        key, _, value = line.partition(" ")
         values[key].append(value)
     running = "".join(values["kernel"])
     reasons = [f"{name} was upgraded after its start" for name in dict.fromkeys(values["replaced"])]
@@ -283,7 +299,10 @@ def read_boot(output: str) -> HostBoot:
 
 
 def _newest_kernel(running: str, installed: Iterable[str]) -> str:
-    """Only the running flavour counts, such as `-cloud-amd64`. The host may be unable to boot the others."""
+    """The newest release among the running and the installed kernels.
+
+    Only the running flavour counts, such as `-cloud-amd64`. The host may be unable to boot the others.
+    """
     alike = (release for release in installed if _FLAVOUR.findall(release) == _FLAVOUR.findall(running))
     return max((running, *alike), key=lambda release: [*map(int, re.findall(r"\d+", _FLAVOUR.sub("", release)))])
 
@@ -295,7 +314,10 @@ def _folder(id: str) -> str:
 
 
 def _last_lines(output: str) -> str:
-    """Of a line that a progress bar has rewritten, only the last text remains."""
+    """The last printable lines of a command's output.
+
+    Of a line that a progress bar has rewritten, only the last text remains.
+    """
     lines = (line.rstrip("\r").rpartition("\r")[2] for line in _ESCAPE.sub("", output).split("\n"))
     shown = ("".join(filter(str.isprintable, line.expandtabs())).rstrip() for line in lines)
     return "\n".join([line for line in shown if line][-OUTPUT_LINES:])

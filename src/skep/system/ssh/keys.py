@@ -13,7 +13,10 @@ HOST_KEYS = "hostkey/"
 
 
 class MachineKeys:
-    """All servers of a store have the same keys, and so has its backup."""
+    """The login key of skep, and the host keys of its machines.
+
+    All servers of a store have the same keys, and so has its backup.
+    """
 
     def __init__(self, store: Store, seed: bytes) -> None:
         """The login key is derived from the 32 secret bytes of `seed`, and is stored nowhere."""
@@ -40,7 +43,7 @@ class MachineKeys:
         return stored.value if stored else b""
 
     async def keep_host_key(self, machine: str, line: bytes) -> None:
-        """Raises ConflictError if the machine has a key already."""
+        """Store a machine's line for known_hosts. Raises ConflictError if the machine has a key already."""
         await self._store.put(HOST_KEYS + machine, line, version=0)
 
     async def forget_host_keys(self, prefix: str, kept: Collection[str]) -> None:

@@ -52,8 +52,10 @@ def login_error(target: SshTarget, log: str) -> SshError:
     """The error of a login that ended with this log. The host at fault may be a jump host."""
     log = log.replace("\r", "")
     hops = re.findall(r"Authenticating to (\S+):(\d+) as '(.*)'", log)
-    if hops and log.count("Executing proxy command") >= len(hops) and "Setting implicit ProxyCommand" in log:
-        target = SshTarget(hops[-1][0], hops[-1][2], int(hops[-1][1]))
+    uses_jump_hosts = "Setting implicit ProxyCommand" in log
+    if hops and uses_jump_hosts and log.count("Executing proxy command") >= len(hops):  # a jump host has failed
+        host, port, user = hops[-1]
+        target = SshTarget(host, user, int(port))
     if "Host key verification failed" in log:
         return _host_key_error(target, log)
     if denied := _last(r"^(\S+: Permission denied \(.*\))|(Too many authentication failures)", log):
@@ -105,9 +107,12 @@ def _host_key_error(target: SshTarget, log: str) -> SshError:
 
 
 def _locked_key(log: str) -> str:
+    """The file of a key that may open the host, and that ssh could not use without a prompt. Empty if there is none."""
     last = log.rpartition("Authenticating to ")[2]
     keys = [*re.findall(r"Server accepts key: (.+?) \S+ SHA256:", last), *re.findall(r"Trying private key: (.+)", last)]
-    return "" if "partial success" in last else next((key for key in keys if os.access(key, os.R_OK)), "")
+    if "partial success" in last:  # a key has worked, and the host wants a second factor
+        return ""
+    return next((key for key in keys if os.access(key, os.R_OK)), "")
 
 
 def _keys_tried(log: str) -> str:
