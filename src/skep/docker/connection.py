@@ -71,7 +71,7 @@ def chosen_version(answer: VersionAnswer, endpoint: str) -> str:
     A classic Swarm manager always reports an old version, so the minimum does not apply to it. Podman gets
     a RefusedError, with which a server on its host still starts and manages other clusters.
     """
-    if any(one.name == "Podman Engine" for one in answer.components or ()):
+    if any(component.name == "Podman Engine" for component in answer.components or ()):
         raise RefusedError(
             f"the engine at {endpoint} is Podman {answer.version}, on which skep would take unhealthy containers for "
             "ready: use Docker Engine 20.10 or newer"
@@ -108,10 +108,10 @@ class IdleTimer:
     """
 
     def __init__(self, silence_s: float | None) -> None:
-        """None disables the timeout."""
+        """Set the timeout to `silence_s`. None disables it."""
         self._silence_s = silence_s
         self._waiting: asyncio.Timeout | None = None
-        self._starved = False
+        self._waits_for_caller = False
         """The caller has not produced the next chunk yet."""
 
     @asynccontextmanager
@@ -140,12 +140,12 @@ class IdleTimer:
     async def sent(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Wraps the request body. The next chunk is read once the engine has accepted the previous one."""
         while True:
-            self._starved = True
+            self._waits_for_caller = True
             self._reset()
             try:
                 chunk = await anext(chunks, None)
             finally:
-                self._starved = False
+                self._waits_for_caller = False
                 self._reset()
             if chunk is None:
                 return
@@ -154,16 +154,20 @@ class IdleTimer:
     def _reset(self) -> None:
         if self._waiting is None or self._waiting.expired():
             return
-        is_endless = self._silence_s is None or self._starved
-        self._waiting.reschedule(None if is_endless else asyncio.get_running_loop().time() + (self._silence_s or 0))
+        if self._silence_s is None or self._waits_for_caller:
+            self._waiting.reschedule(None)
+        else:
+            self._waiting.reschedule(asyncio.get_running_loop().time() + self._silence_s)
 
 
 # --- Requests
 
 READ_TIMEOUT_S = 30.0
-"""An engine that lost its Swarm's quorum takes up to 20 s to say so."""
+"""The timeout of a read. An engine that lost its Swarm's quorum takes up to 20 s to say so."""
 ACT_TIMEOUT_S = 60.0
-"""Creating or starting a container on an engine that is saturated (5.5 a second on 2 cores)."""
+"""The timeout of a write. It allows for creating or starting a container on a saturated engine (5.5 a second on 2
+cores).
+"""
 SILENCE_S = 600.0
 """Idle timeout of a stream. It is long because an engine writes an image to disk before sending it."""
 
@@ -184,7 +188,7 @@ _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 
 
 class Lane(StrEnum):
-    """Each lane has its own concurrency limit, so that slow calls do not block the other kinds."""
+    """A kind of call. Each lane has its own concurrency limit, so that slow calls do not block the other kinds."""
 
     READ = "read"
     ACT = "act"
@@ -198,8 +202,8 @@ class Lane(StrEnum):
 class Request:
     """One request. `what` names the action in errors ("start container x"). `data` is JSON or a tar stream.
 
-    `registry_auth` is the secret value of X-Registry-Auth. `meaning` classifies error responses. A response longer than
-    `bytes_max` is an error. `api` replaces the negotiated version, if the engine supports it.
+    `registry_auth` is the secret value of X-Registry-Auth. `meaning` selects the error class for an error response.
+    A response longer than `bytes_max` is an error. `api` replaces the negotiated version, if the engine supports it.
     """
 
     what: str
@@ -219,8 +223,10 @@ class Request:
     @property
     def headers(self) -> Mapping[str, str]:
         is_tar = self.data is not None and not isinstance(self.data, bytes)
-        content = {"Content-Type": "application/x-tar" if is_tar else "application/json"}
-        return content | ({"X-Registry-Auth": self.registry_auth} if self.registry_auth else {})
+        headers = {"Content-Type": "application/x-tar" if is_tar else "application/json"}
+        if self.registry_auth:
+            headers["X-Registry-Auth"] = self.registry_auth
+        return headers
 
 
 _CLOSED = "skep has closed the connection"
@@ -241,7 +247,7 @@ def refusal_of(error: Exception) -> tuple[int, str] | None:
     return (cause.status, cause.message) if isinstance(cause, _RefusedError) else None
 
 
-class _Refusal(msgspec.Struct):
+class _ErrorBody(msgspec.Struct):
     message: str
 
 
@@ -254,9 +260,9 @@ class Connection:
     def __init__(
         self, endpoint: str, parallel: int = 0, read_timeout_s: float = READ_TIMEOUT_S, access: Access = NO_ACCESS
     ) -> None:
-        """`parallel` limits concurrent reads and writes; 0 means two per core, which saturates an engine.
+        """Set up the connection, without any I/O. Raises InvalidError for an unsupported endpoint.
 
-        Raises InvalidError for an unsupported endpoint.
+        `parallel` limits concurrent reads and writes; 0 means two per core, which saturates an engine.
         """
         check_endpoint(endpoint)
         self._read_timeout_s = read_timeout_s
@@ -279,7 +285,7 @@ class Connection:
         return Connection(self.endpoint, 1, self._read_timeout_s, self._access)
 
     async def close(self) -> None:
-        """Calls in progress and later calls fail with UnavailableError."""
+        """Close the pool. Calls in progress and later calls fail with UnavailableError."""
         self._is_closed = True
         if self._session is not None:
             await self._session.close()
@@ -296,7 +302,7 @@ class Connection:
         before = self._failure
         async with self._negotiating:
             if not self._version:
-                if self._failure is not None and self._failure is not before:
+                if self._failure is not None and self._failure is not before:  # it came while this caller waited
                     raise self._failure
                 self._version = await self._negotiate_or_remember()
             return self._version
@@ -325,16 +331,17 @@ class Connection:
             answer = VersionAnswer()
         if not answer.api_version:
             raise UnavailableError(f"could not {what} on {self.endpoint}: the server is not a Docker Engine")
-        self.classic, self._newest = answer.classic, api_version(answer.api_version)
+        self._newest = api_version(answer.api_version)
+        self.classic = answer.classic
         return chosen_version(answer, self.endpoint)
 
     async def is_classic(self) -> bool:
         """Whether the endpoint is a classic Swarm manager. Connects if that is not known yet (semantics.md 5.4)."""
-        async with self._translated(Request("ask for the API version", "GET", "version")):
+        async with self._translating_errors(Request("ask for the API version", "GET", "version")):
             await self.version()
         return self.classic
 
-    def _opened(self) -> tuple[aiohttp.ClientSession, Route]:
+    def _open_pool(self) -> tuple[aiohttp.ClientSession, Route]:
         """Opens the pool on first use: it needs the running loop, and broken TLS files may be fixed later."""
         if self._is_closed:
             raise UnreachableError(_CLOSED)
@@ -435,7 +442,7 @@ class Connection:
         timer = IdleTimer(silence_s)
         data = request.data
         sent = data if data is None or isinstance(data, bytes) else timer.sent(data)
-        async with self._translated(request), AsyncExitStack() as stack:
+        async with self._translating_errors(request), AsyncExitStack() as stack:
             await self.version()
             async with timer.waiting():
                 response = await stack.enter_async_context(self._response(replace(request, data=sent)))
@@ -445,11 +452,11 @@ class Connection:
         """POSTs `body` on a new connection, which then carries raw bytes without a timeout. The caller closes it."""
         async with (
             self._slots[Lane.EXEC],
-            self._translated(Request(what, "POST", path)),
+            self._translating_errors(Request(what, "POST", path)),
             asyncio.timeout(ACT_TIMEOUT_S),
         ):
             target = f"/v{await self.version()}/{path}"
-            route = self._opened()[1]
+            route = self._open_pool()[1]
             with ExitStack() as on_error:
                 stream = on_error.enter_context(closing(await route.dial()))
                 self._access.fence()
@@ -460,7 +467,7 @@ class Connection:
             return stream
 
     async def _call(self, request: Request, timeout_s: float, lane: Lane) -> bytes | bytearray:
-        async with self._slots[lane], self._translated(request):
+        async with self._slots[lane], self._translating_errors(request):
             await self.version()
             async with asyncio.timeout(timeout_s), self._response(request) as response:
                 return await read_within(response, request.bytes_max)
@@ -470,7 +477,7 @@ class Connection:
         """Sends a request. Raises _RefusedError for errors and for redirects, which could leak credentials."""
         if request.method != "GET":
             self._access.fence()
-        session, route = self._opened()
+        session, route = self._open_pool()
         chosen = _text(request.api) if request.api and request.api <= self._newest else self._version
         version = f"/v{chosen}" if chosen else ""
         async with session.request(
@@ -493,7 +500,7 @@ class Connection:
             raise UnavailableError(f"could not {what} on {self.endpoint}: invalid response: {error}") from error
 
     @asynccontextmanager
-    async def _translated(self, request: Request) -> AsyncIterator[None]:
+    async def _translating_errors(self, request: Request) -> AsyncIterator[None]:
         """Converts library errors to SkepError."""
         what = request.what
         try:
@@ -518,7 +525,10 @@ class Connection:
             raise self._unavailable(what, error, _CLOSED) from error
 
     def _unavailable(self, what: str, error: Exception, reason: str) -> UnavailableError:
-        """Also forgets the API version, because the engine may come back upgraded."""
+        """The error for a failed connection.
+
+        Also forgets the API version, because the engine may come back upgraded.
+        """
         fresh = not self._version
         self._version = ""
         route_fault = self._route.fault(error, fresh=fresh) if self._route else ""
@@ -530,7 +540,7 @@ class Connection:
 def _message(body: bytes) -> str:
     """The message of an error response: JSON from an engine (possibly truncated), or plain text from a proxy."""
     try:
-        return msgspec.json.decode(body, type=_Refusal).message
+        return msgspec.json.decode(body, type=_ErrorBody).message
     except (msgspec.MsgspecError, RecursionError):
         return body.decode(errors="replace").removeprefix('{"message":"')
 
@@ -594,13 +604,17 @@ class _JsonScanner:
     def _end_of_value(self, chunk: bytes, at: int) -> int:
         """The offset after the value, or the length of the chunk if the value continues."""
         if self._escaped:
-            at = at + 1
+            at += 1
             self._escaped = False
-        while found := (_MARK_IN_TEXT if self._in_text else _MARK).search(chunk, at):
+        while True:
+            delimiters = _MARK_IN_TEXT if self._in_text else _MARK
+            found = delimiters.search(chunk, at)
+            if found is None:
+                return len(chunk)
             at = found.end()
             mark = found[0]
             if mark == b"\\":
-                self._escaped = at == len(chunk)
+                self._escaped = at == len(chunk)  # the escaped byte is in the next chunk
                 at += 1
             elif mark == b'"':
                 self._in_text = not self._in_text
@@ -608,7 +622,6 @@ class _JsonScanner:
                 self._depth += 1 if mark in b"{[" else -1
                 if not self._depth:
                     return at
-        return len(chunk)
 
     def end(self) -> None:
         if self._buffer:

@@ -49,7 +49,7 @@ class _Container(Struct):
 
 
 class DockerDataVolumes:
-    """Implements ports.DataVolumes."""
+    """Creates, reads and removes the data volumes of one engine. Implements `ports.DataVolumes`."""
 
     def __init__(self, engine: Engine, connection: Connection) -> None:
         self._engine = engine
@@ -72,6 +72,7 @@ class DockerDataVolumes:
         ]
 
     async def _users(self) -> Mapping[str, set[str]]:
+        """The names of the containers that mount each volume."""
         users: defaultdict[str, set[str]] = defaultdict(set)
         for container in await self._http.read("list containers", "containers/json", list[_Container], [("all", "1")]):
             for mount in container.Mounts or ():
@@ -79,7 +80,10 @@ class DockerDataVolumes:
         return users
 
     async def create(self, name: str, labels: Mapping[str, str], content: bytes) -> None:
-        """The writer is created together with the volume and removed last, so it marks an incomplete volume."""
+        """Create a volume with this content. Raises ConflictError if a complete one exists.
+
+        The helper that writes is created together with the volume and removed last, so it marks an incomplete volume.
+        """
         async with self._lock(name):
             if await self._engine.container(_writer(name)) is not None:
                 await self._remove(name)
@@ -98,21 +102,25 @@ class DockerDataVolumes:
     async def read(self, name: str) -> bytes:
         async with self._lock(name):
             await self._inspect(name)
-            async with self._opened(name) as helper:
+            async with self._reader_container(name) as helper:
                 return await self._read(helper, _CONTENT)
 
     async def file(self, name: str, uid: int, gid: int, mode: int) -> str:
-        """An existing copy is never rewritten, because containers may have mounted it."""
+        """The host path of a copy of the content with this owner and mode.
+
+        An existing copy is never rewritten, because containers may have mounted it.
+        """
         file = f"{uid}-{gid}-{mode:o}"
         async with self._lock(name):
             volume = await self._inspect(name)
             copy = ((volume.Labels or {}).get(ID_LABEL, ""), file)
             if copy not in self._copies[name]:
-                async with self._opened(name) as helper:
+                async with self._reader_container(name) as helper:
                     try:
                         await self._read(helper, file)
                     except NotFoundError:
-                        await self._write(helper, _archive(file, await self._read(helper, _CONTENT), uid, gid, mode))
+                        content = await self._read(helper, _CONTENT)
+                        await self._write(helper, _archive(file, content, uid, gid, mode))
                 self._copies[name].add(copy)
         return f"{volume.Mountpoint}/{_DIRECTORY}/{file}"
 
@@ -133,7 +141,7 @@ class DockerDataVolumes:
         return await self._http.read(f"inspect volume {name}", f"volumes/{quote(name)}", _Volume)
 
     @asynccontextmanager
-    async def _opened(self, name: str) -> AsyncIterator[str]:
+    async def _reader_container(self, name: str) -> AsyncIterator[str]:
         """Provide a helper for an existing volume. A helper left by a crash is reused."""
         with suppress(ConflictError):
             await self._create_helper(_reader(name), name, {})
@@ -187,7 +195,10 @@ async def _archive(name: str, content: bytes, uid: int, gid: int, mode: int) -> 
     link.type = tarfile.LNKTYPE
     link.linkname = upload.name
     for entry in (upload, link):
-        entry.uid, entry.gid, entry.mode, entry.mtime = uid, gid, mode, int(time.time())
+        entry.uid = uid
+        entry.gid = gid
+        entry.mode = mode
+        entry.mtime = int(time.time())
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as archive:
         archive.addfile(directory)

@@ -1,4 +1,8 @@
-"""Decodes the Engine API's responses into the types of model/engine.py or into errors, without I/O."""
+"""Decodes the Engine API's responses into the types of model/engine.py or into errors, without I/O.
+
+A `Struct` declares the fields of a response that skep uses, and a `read_*` function converts it. A `*_kind`
+function selects the error class for a failed request. *Classic* Swarm is the standalone one that preceded Swarm mode.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -72,7 +76,8 @@ def classic_body(body: JsonObject) -> JsonObject:
     shares = config.get("CpuShares") if isinstance(config, Mapping) else None
     if not isinstance(config, Mapping) or not isinstance(shares, int) or not shares:
         return body
-    return {**body, "HostConfig": {**config, "CpuShares": -(-shares // SHARES_OF_A_CORE)}}
+    cores = (shares + SHARES_OF_A_CORE - 1) // SHARES_OF_A_CORE
+    return {**body, "HostConfig": {**config, "CpuShares": cores}}
 
 
 def create_kind(status: int, message: str) -> type[SkepError]:
@@ -144,7 +149,7 @@ class _SwarmInfo(Struct, rename="pascal"):
     @property
     def own_address(self) -> str:
         """The address and port that this manager advertises."""
-        return next((one.addr for one in self.remote_managers or () if one.node_id == self.node_id), "")
+        return next((peer.addr for peer in self.remote_managers or () if peer.node_id == self.node_id), "")
 
 
 class InfoAnswer(Struct, rename="pascal"):
@@ -166,7 +171,9 @@ class InfoAnswer(Struct, rename="pascal"):
 
 
 def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
-    """A manager without quorum still reports ControlAvailable, and sets Error.
+    """Convert an engine's info.
+
+    A manager without quorum still reports ControlAvailable, and sets Error.
 
     A classic Swarm manager has no ID, so its name is used.
     """
@@ -213,7 +220,7 @@ class VolumesAnswer(Struct, rename="pascal"):
 
 
 def read_volume(answer: VolumeAnswer) -> Volume:
-    """A volume."""
+    """Convert a volume."""
     return Volume(answer.name, answer.labels or {}, unix_s(answer.created_at), answer.driver, answer.options or {})
 
 
@@ -287,12 +294,15 @@ class ManifestAnswer(Struct):
 
 def read_platforms(answer: ManifestAnswer) -> tuple[str, ...]:
     """Platforms such as `linux/amd64`. Skips entries without one, such as build attestations."""
-    found = (platform(one.os, one.architecture) for one in answer.platforms or [])
+    found = (platform(entry.os, entry.architecture) for entry in answer.platforms or [])
     return tuple(dict.fromkeys(filter(None, found)))
 
 
 def read_pinned(image: str, answer: ManifestAnswer) -> PinnedImage:
-    """Like the Docker CLI, keeps every entry and omits the architecture `arm`, which nodes report by other names."""
+    """The image with its digest, and its platforms.
+
+    Like the Docker CLI, keeps every entry and omits the architecture `arm`, which nodes report by other names.
+    """
     platforms = (f"{p.os}/{'' if p.architecture.lower() == 'arm' else p.architecture}" for p in answer.platforms or [])
     return PinnedImage(image if "@" in image else f"{image}@{answer.descriptor.digest}", tuple(platforms))
 
@@ -316,7 +326,7 @@ class ImageAnswer(Struct, rename="pascal"):
 
 
 def read_images(answers: list[ImageAnswer]) -> Mapping[str, str]:
-    """Name with tag to ID; untagged images have no name."""
+    """The ID of each `name:tag`. Untagged images are left out."""
     return {tag: answer.id for answer in answers for tag in answer.repo_tags or [] if tag != "<none>:<none>"}
 
 
@@ -348,11 +358,14 @@ def matches_filters(event: EngineEvent, filters: Mapping[str, Sequence[str]]) ->
         "event": {event.action, event.action.partition(":")[0]},
         "label": set(labels) | {f"{name}={value}" for name, value in labels.items()},
     }
-    return all(
-        (all if name == "label" else any)(value in known for value in filters[name])
-        for name, known in facts.items()
-        if name in filters
-    )
+    for name, known in facts.items():
+        if name in filters:
+            # An event must have all of the labels, but only one of the types and one of the actions.
+            matches = (value in known for value in filters[name])
+            is_match = all(matches) if name == "label" else any(matches)
+            if not is_match:
+                return False
+    return True
 
 
 class _StreamDetail(Struct):
@@ -369,7 +382,9 @@ class ProgressLine(Struct):
     @property
     def failure(self) -> str:
         """The error message, or empty. Falls back to `errorDetail`, because `error` is deprecated."""
-        return self.error or ((self.detail.message or "no reason given") if self.detail else "")
+        if self.error or self.detail is None:
+            return self.error
+        return self.detail.message or "no reason given"
 
 
 def unix_s(text: str) -> float:
@@ -426,8 +441,11 @@ class _MountAnswer(Struct, rename="pascal"):
 
 
 def _volumes(mounts: list[_MountAnswer] | None) -> tuple[VolumeUse, ...]:
-    """Only volumes have a name. An engine lists mounts in no fixed order."""
-    named = sorted((one.destination, one.name) for one in mounts or () if one.name)
+    """A container's volumes, sorted by their targets.
+
+    Only volumes have a name. An engine lists mounts in no fixed order.
+    """
+    named = sorted((mount.destination, mount.name) for mount in mounts or () if mount.name)
     return tuple(VolumeUse(name, target) for target, name in named)
 
 
@@ -502,7 +520,8 @@ def read_use(answer: StatsAnswer) -> Compute:
     busy_ns = max(0, answer.cpu_stats.cpu_usage.total_usage - answer.precpu_stats.cpu_usage.total_usage)
     details = answer.memory_stats.stats or {}
     cache = details.get("total_inactive_file", details.get("inactive_file", 0))
-    return Compute(round(busy_ns / elapsed_s) if elapsed_s > 0 else 0, max(0, answer.memory_stats.usage - cache))
+    nano_cpus = round(busy_ns / elapsed_s) if elapsed_s > 0 else 0
+    return Compute(nano_cpus, max(0, answer.memory_stats.usage - cache))
 
 
 class _HealthAnswer(Struct, rename="pascal"):
@@ -820,7 +839,10 @@ class TaskAnswer(Struct, rename="pascal"):
 
 
 def _desired_state(answer: TaskAnswer) -> str:
-    """A job's task is desired `complete` from its start. It gets the states that other tasks have."""
+    """A task's desired state.
+
+    A job's task is desired `complete` from its start. It gets the states that other tasks have.
+    """
     if answer.desired_state != "complete":
         return answer.desired_state
     return "shutdown" if answer.status.state == "complete" else "running"
@@ -859,10 +881,15 @@ def read_task(answer: TaskAnswer) -> Task:
 
 
 def _exit_code(status: _TaskStatus) -> int | None:
-    """A node that cannot inspect the container repeats its last report, with a process ID and code 0."""
+    """The exit code of a task's container, or None if it is unknown.
+
+    A node that cannot inspect the container repeats its last report, with a process ID and code 0.
+    """
     container = status.container_status
     has_ended = status.state in ("complete", "shutdown", "failed")
-    return container.exit_code if has_ended and container and container.container_id and not container.pid else None
+    if has_ended and container and container.container_id and not container.pid:
+        return container.exit_code
+    return None
 
 
 @recent
@@ -905,7 +932,7 @@ def _facts_of_template(text: bytes) -> tuple[str, Compute, str, tuple[str, ...]]
     reservations = spec.resources.reservations if spec.resources else None
     container = spec.container_spec or _TaskContainer()
     run = container.labels.run if container.labels else ""
-    networks = tuple(one.target for one in spec.networks or ())
+    networks = tuple(network.target for network in spec.networks or ())
     return container.image, reservations.read() if reservations else Compute(), run, networks
 
 
@@ -915,19 +942,27 @@ and its tasks (`Runtime` in 20.10). The engine omits empty fields from both (W39
 
 
 _PLACED = ("Placement",)
-"""Swarm distinguishes a missing placement from an empty one. That change plus a new login replaces the tasks."""
+"""The fields of the placement's hash.
+
+Swarm distinguishes a missing placement from an empty one. That change plus a new login replaces the tasks.
+"""
 
 
 @recent
 def _hash_of_text(spec: bytes, fields: tuple[str, ...] = _HASHED) -> str:
-    """Cached, because most tasks of a service have identical specs."""
+    """Like `_hash_of`, for JSON text. Cached, because most tasks of a service have identical specs."""
     return _hash_of(json.decode(spec), fields) if spec else ""
 
 
 def _hash_of(template: object, fields: tuple[str, ...] = _HASHED) -> str:
+    """A hash of these fields of a task template, or an empty string if there is no template."""
     if not isinstance(template, dict):
         return ""
-    kept = {name: value for name in fields if (value := template.get(name)) or (name in _PLACED and value is not None)}
+    kept = {}
+    for name in fields:
+        value = template.get(name)
+        if value or (name in _PLACED and value is not None):
+            kept[name] = value
     return sha256(json.encode(kept, order="sorted")).hexdigest()
 
 
@@ -985,7 +1020,7 @@ class UnreachableError(OSError):
 
 
 def redact(text: str) -> str:
-    """`text` without join tokens."""
+    """Hide the join tokens in a text."""
     return _TOKEN.sub("SWMTKN-…", text)
 
 
@@ -998,7 +1033,7 @@ Classifier = Callable[[int, str], type[SkepError]]
 
 
 def answer_kind(status: int, message: str) -> type[SkepError]:
-    """The default classifier."""
+    """Classifies an error response by its text, and then by its status. This is the default classifier."""
     if _contains(message, _CONFLICTS):
         return ConflictError
     if _contains(message, _UNAVAILABLE):
@@ -1051,4 +1086,5 @@ def engine_error(status: int, message: str, what: str, endpoint: str, meaning: C
     Status 0 stands for an error inside a stream whose HTTP status was 200.
     """
     answer = f"the engine answered {status or 'in its stream'}: {shortened(message.strip())}"
-    return meaning(status, message)(redact(failed_on(endpoint, what, answer)))
+    error_type = meaning(status, message)
+    return error_type(redact(failed_on(endpoint, what, answer)))

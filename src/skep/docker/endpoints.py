@@ -38,7 +38,7 @@ DEFAULT_SOCKET = Path("/var/run/docker.sock")
 
 @dataclass(frozen=True, slots=True)
 class DockerContext:
-    """`host` is an endpoint. `tls` is None if the context does not use TLS."""
+    """A context of the Docker CLI. `host` is an endpoint. `tls` is None if the context does not use TLS."""
 
     host: str
     tls: TlsFiles | None = None
@@ -50,7 +50,7 @@ def docker_folder(environ: Mapping[str, str], home: Path) -> Path:
 
 
 def may_exist(path: Path) -> bool:
-    """Also true if a parent directory is inaccessible, so that reading the file reports the error."""
+    """Whether a path exists. Also true if a parent is inaccessible, so that reading the file reports the error."""
     try:
         return path.exists()
     except PermissionError:
@@ -67,9 +67,8 @@ def read_context(folder: Path, name: str) -> DockerContext:
     files = folder / "contexts" / "tls" / digest / "docker"
     ca, cert, key = (str(files / part) if may_exist(files / part) else "" for part in ("ca.pem", "cert.pem", "key.pem"))
     skip = endpoint.get("SkipTLSVerify") is True
-    return DockerContext(
-        str(endpoint["Host"]), TlsFiles(ca, cert, key, not skip) if ca or cert or key or skip else None
-    )
+    tls = TlsFiles(ca, cert, key, not skip) if ca or cert or key or skip else None
+    return DockerContext(str(endpoint["Host"]), tls)
 
 
 def _endpoint(meta: Path, name: str) -> Mapping[str, Any]:
@@ -96,8 +95,8 @@ class Access:
     """Credentials and tools for connecting to engines.
 
     tls: files by endpoint, or by `#NAME` for the endpoints that end with it.
-    docker_config: the Docker CLI's directory, with contexts and registry credentials; None
-    disables both. ssh: the shared SSH connections; with None, each engine has its own.
+    docker_config: the Docker CLI's directory, with contexts and registry credentials; None disables both.
+    ssh: the shared SSH connections; with None, each engine has its own.
     default_tls: files for the endpoints that are not in `tls`.
     fence: called before each request that changes something. It raises if this server may no longer act.
     """
@@ -140,15 +139,19 @@ class Route:
         `fresh`: the engine has not responded yet.
         """
         causes = tuple(_causes(error))
-        said = [str(cause) for cause in causes if isinstance(cause, UnreachableError)]
-        said += [_no_connection(cause) for cause in causes if type(cause) in _NO_CONNECTION]
-        if said or self.tls is None:
-            return said[0] if said else ""
-        # aiohttp's TLS errors only wrap those of ssl.
-        faults = [one for one in causes if isinstance(one, ssl.SSLError) and not isinstance(one, aiohttp.ClientError)]
-        if not faults and not (fresh and any(isinstance(cause, _HUNG_UP) for cause in causes)):
+        reasons = [str(cause) for cause in causes if isinstance(cause, UnreachableError)]
+        reasons += [_no_connection(cause) for cause in causes if type(cause) in _NO_CONNECTION]
+        if reasons:
+            return reasons[0]
+        if self.tls is None:
             return ""
-        return tls_fault(faults[0], self.tls) if faults else hung_up_fault(self.tls)
+        for cause in causes:
+            # aiohttp's TLS errors only wrap those of ssl.
+            if isinstance(cause, ssl.SSLError) and not isinstance(cause, aiohttp.ClientError):
+                return tls_fault(cause, self.tls)
+        if fresh and any(isinstance(cause, _HUNG_UP) for cause in causes):
+            return hung_up_fault(self.tls)
+        return ""
 
 
 async def _connect_unix(path: str) -> socket.socket:
@@ -170,6 +173,7 @@ _REASONS = {
 
 
 def _no_connection(error: BaseException) -> str:
+    """Explain why no connection could be opened."""
     assert isinstance(error, aiohttp.ClientConnectorError)
     if isinstance(error, aiohttp.ClientConnectorDNSError):
         return f"cannot resolve {error.host} ({error.os_error.strerror})"
@@ -206,7 +210,9 @@ def check_endpoint(endpoint: str) -> None:
     if endpoint.startswith(EXEC):
         check_endpoint(split_exec_endpoint(endpoint)[1])
         return
-    if fault := endpoint_fault(endpoint.partition("#")[0] if endpoint.startswith(("tcp:", "https:")) else endpoint):
+    # `#NAME` selects TLS files, and is no part of the address.
+    address = endpoint.partition("#")[0] if endpoint.startswith(("tcp:", "https:")) else endpoint
+    if fault := endpoint_fault(address):
         raise InvalidError([Fault(f"engine {without_password(endpoint)!r}: {fault}")])
 
 
@@ -217,16 +223,16 @@ def open_route(endpoint: str, access: Access) -> Route:
         return Route("http://docker", ExecConnector(container, lambda: open_route(outer, access)))
     scheme, _, rest = endpoint.partition("://")
     if scheme == "context":
-        return _by_context(rest, access)
+        return _route_by_context(rest, access)
     if scheme == "unix":
         return Route("http://localhost", aiohttp.UnixConnector(rest, limit=0))
     if scheme == "ssh":
         return Route("http://docker", SshConnector(endpoint, access.ssh))
     name = urlsplit(endpoint).fragment
-    return _by_address(endpoint, access.tls.get(f"#{name}" if name else endpoint, access.default_tls))
+    return _route_by_address(endpoint, access.tls.get(f"#{name}" if name else endpoint, access.default_tls))
 
 
-def _by_context(name: str, access: Access) -> Route:
+def _route_by_context(name: str, access: Access) -> Route:
     if access.docker_config is None:
         raise UnreachableError(f"cannot use the docker context {name!r}: no Docker config directory is set")
     context = read_context(access.docker_config, name)
@@ -251,7 +257,7 @@ def keepalive_socket(address: AddrInfoType) -> socket.socket:
     return made
 
 
-def _by_address(endpoint: str, files: TlsFiles | None) -> Route:
+def _route_by_address(endpoint: str, files: TlsFiles | None) -> Route:
     parts = urlsplit(endpoint)
     host = f"[{parts.hostname}]" if ":" in (parts.hostname or "") else parts.hostname
     if parts.scheme == "http" or (parts.scheme == "tcp" and files is None):
@@ -299,7 +305,10 @@ def find_engine(
 
 
 def _listens(path: Path) -> bool:
-    """False for a stale socket. True if permission is denied, so that the first request reports it."""
+    """Whether a process listens on a socket.
+
+    False for a stale socket. True if permission is denied, so that the first request reports it.
+    """
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(CONNECT_TIMEOUT_S)
         try:

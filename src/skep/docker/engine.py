@@ -138,7 +138,7 @@ class ImageCalls(LookupCalls):
                 yield chunk
 
     async def load_images(self, tar: AsyncIterator[bytes]) -> None:
-        """`quiet` is off so that progress messages keep a long load from timing out."""
+        """Load images from a tar stream. `quiet` is off so that progress messages keep a long load from timing out."""
         await self._progress(Request("load images", "POST", "images/load", [("quiet", "0")], tar))
 
     async def _progress(self, request: Request) -> str:
@@ -193,7 +193,10 @@ class ServiceCalls:
         return created.ID
 
     async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None:
-        """Does not add an empty `Placement` to a service that has none, because its tasks might restart."""
+        """Replace a service's spec.
+
+        Does not add an empty `Placement` to a service that has none, because its tasks might restart.
+        """
         live = await self._service(service)
         is_placed = PLACEMENT in _template(live.spec)
         if not is_placed and _template(spec).get(PLACEMENT) and live.version.index == version:
@@ -235,7 +238,8 @@ class ServiceCalls:
         # Tasks of one template may differ in their placement. The last one wins, so it must be one that found a node.
         tasks.sort(key=lambda task: (task.status.state == "running", bool(task.node_id), task.created_at))
         specs: list[dict[str, Any]] = [answer.spec | {"TaskTemplate": json.decode(task.spec)} for task in tasks]
-        specs += [answer.previous_spec] if answer.previous_spec else []
+        if answer.previous_spec:
+            specs.append(answer.previous_spec)
         return {decode.read_service(decode.ServiceAnswer("", spec)).template: spec for spec in specs}
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
@@ -249,7 +253,10 @@ def placed(spec: JsonObject) -> JsonObject:
 
 
 def _api_for(spec: JsonObject) -> tuple[int, int] | None:
-    """An adopted service may have fields that only a newer API keeps."""
+    """The API version that a service spec needs, or None for the negotiated one.
+
+    An adopted service may have fields that only a newer API keeps.
+    """
     resources = object_at(spec, "TaskTemplate", "Resources")
     return API_SWAP if "SwapBytes" in resources or "MemorySwappiness" in resources else None
 
@@ -321,8 +328,11 @@ class SwarmCalls:
             await self._http.act("leave the Swarm", "POST", "swarm/leave", query, meaning=decode.membership_kind)
 
     async def recover_swarm(self) -> None:
-        """Requires a manager: an engine outside a Swarm would initialise a new one. The manager keeps its address, so
-        that the nodes can still find it."""
+        """Force a new cluster from this manager's state.
+
+        Requires a manager: an engine outside a Swarm would initialise a new one. The manager keeps its address, so
+        that the nodes can still find it.
+        """
         what = "recover the Swarm from one manager"
         swarm = (await self._http.read(what, "info", InfoAnswer)).swarm
         if not swarm.control_available or not swarm.own_address:
@@ -337,7 +347,10 @@ class SwarmCalls:
         )
 
     async def update_swarm_labels(self, version: int, labels: Mapping[str, str]) -> None:
-        """Sends the whole spec back, including unknown fields, because omitted fields are reset."""
+        """Replace the Swarm's labels.
+
+        Sends the whole spec back, including unknown fields, because omitted fields are reset.
+        """
         what = "update the Swarm's labels"
         answer = await self._http.read(what, "swarm", decode.SwarmSpecAnswer)
         _check_version(what, answer.version.index, version)
@@ -357,7 +370,10 @@ class SwarmCalls:
         role: str | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> None:
-        """Reads the spec first, because omitted fields are erased (semantics.md N26)."""
+        """Change the given fields of a node.
+
+        Reads the spec first, because omitted fields are erased (semantics.md N26).
+        """
         what = f"update node {node}"
         answer = await self._http.read(what, f"nodes/{quote(node)}", decode.NodeSpecAnswer)
         _check_version(what, answer.version.index, version)
@@ -426,7 +442,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
     def __init__(
         self, endpoint: str, parallel: int = 0, read_timeout_s: float = READ_TIMEOUT_S, access: Access = NO_ACCESS
     ) -> None:
-        """`parallel` limits concurrent calls; 0 means two per core. Raises InvalidError for a bad endpoint."""
+        """Set up the client, without connecting. Raises InvalidError for a bad endpoint.
+
+        `parallel` limits concurrent calls; 0 means two per core.
+        """
         self._http = Connection(endpoint, parallel, read_timeout_s, access)
         self._was_in_swarm = False
 
@@ -442,20 +461,26 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         await self._http.close()
 
     async def started_s(self) -> float:
-        """The API has no uptime, but an engine recreates its default network when it starts.
+        """The Unix time at which the engine started, or 0 if it is unknown.
+
+        The API has no uptime, but an engine recreates its default network when it starts.
 
         An engine that is shutting down still serves its open connections. A new connection fails instead.
         """
         connection = self._http.duplicate()
         try:
-            return decode.unix_s((await connection.read("read network bridge", "networks/bridge", _NetworkAge)).Created)
+            bridge = await connection.read("read network bridge", "networks/bridge", _NetworkAge)
+            return decode.unix_s(bridge.Created)
         except NotFoundError:
             return 0.0
         finally:
             await connection.close()
 
     async def info(self) -> EngineInfo:
-        """A stopping dockerd tells its open connections that it is in no Swarm. It accepts no new one, though."""
+        """Read the engine's info, and confirm on a new connection that it has left its Swarm.
+
+        A stopping dockerd tells its open connections that it is in no Swarm. It accepts no new one, though.
+        """
         info = await _read_info(self._http)
         if self._was_in_swarm and info.swarm_state == "inactive":
             connection = self._http.duplicate()
@@ -467,7 +492,9 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return info
 
     async def events(self, filters: Mapping[str, Sequence[str]]) -> AsyncIterator[EngineEvent]:
-        """`since` covers the gap between the engine's response and the start of its subscription.
+        """Follow the engine's events.
+
+        `since` covers the gap between the engine's response and the start of its subscription.
 
         A classic Swarm manager ignores filters, so they are applied here (semantics.md 5.4).
         """
@@ -490,7 +517,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return [read_container(answer) for answer in answers]
 
     async def container(self, container: str) -> Container | None:
-        """Matches the exact name or ID only, although the engine also accepts an ID prefix."""
+        """Inspect a container, or return None if there is none.
+
+        Matches the exact name or ID only, although the engine also accepts an ID prefix.
+        """
         path = f"containers/{quote(container)}/json"
         try:
             found = read_inspected(await self._http.read(f"inspect {container}", path, InspectAnswer))
@@ -499,7 +529,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return found if container in (found.id, found.name) else None
 
     async def container_origin(self, container: str) -> ContainerOrigin | None:
-        """Reads the image by ID, so its settings are the same as when the container was created."""
+        """The inspected container with its image's settings, or None if either is gone.
+
+        Reads the image by ID, so its settings are the same as when the container was created.
+        """
         path = f"containers/{quote(container)}/json"
         try:
             made = await self._http.read(f"inspect {container}", path, dict[str, Any])
@@ -527,7 +560,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return (await self._http.create(what, "containers/create", _Created, query, body=body)).Id
 
     async def _create_on_classic(self, what: str, query: Query, body: JsonObject) -> str:
-        """A classic Swarm manager chooses the engine, and pulls a missing image before it responds."""
+        """Create a container with a long timeout and the registry login.
+
+        A classic Swarm manager chooses the engine, and pulls a missing image before it responds.
+        """
         created = await self._http.create(
             what,
             "containers/create",
@@ -545,7 +581,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         await self._http.act(f"start container {container}", "POST", path, meaning=start_kind)
 
     async def stop_container(self, container: str, grace_s: int | None) -> None:
-        """If `grace_s` is None, the container's own grace period applies."""
+        """Stop a container. If `grace_s` is None, the container's own grace period applies."""
         what = f"stop container {container}"
         path = f"containers/{quote(container)}/stop"
         timeout_s = WORK_TIMEOUT_S if grace_s is None else grace_s + ACT_TIMEOUT_S
@@ -554,15 +590,16 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
             await self._http.act(what, "POST", path, query, timeout_s=timeout_s, lane=Lane.WAIT)
 
     async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
-        """Waits for a removal that is already in progress (semantics.md W29)."""
+        """Remove a container by force. Waits for a removal that is already in progress (semantics.md W29)."""
         what = f"remove container {container}"
         for _ in range(REMOVAL_POLLS_MAX):
-            if await self._removed(what, container, keep_volumes):
+            if await self._try_remove_container(what, container, keep_volumes):
                 return
             await asyncio.sleep(REMOVAL_POLL_S)
         raise UnavailableError(f"could not {what} on {self.endpoint}: timed out waiting for a removal in progress")
 
-    async def _removed(self, what: str, container: str, keep_volumes: bool) -> bool:
+    async def _try_remove_container(self, what: str, container: str, keep_volumes: bool) -> bool:
+        """Remove a container. Returns False on a conflict, such as another removal in progress."""
         try:
             query = [("force", "1"), ("v", "0" if keep_volumes else "1")]
             await self._http.remove(what, f"containers/{quote(container)}", query, meaning=remove_kind)
@@ -589,13 +626,16 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         await self._http.remove(f"remove volume {name}", f"volumes/{quote(name)}")
 
     async def networks(self) -> Sequence[Network]:
-        """The list omits attached containers, so each local network is inspected."""
+        """List the networks with their containers' addresses.
+
+        The list omits attached containers, so each local network is inspected.
+        """
         answers = await self._http.read("list networks", "networks", list[decode.NetworkAnswer])
         whole = await asyncio.gather(*(self._with_addresses(answer) for answer in answers))
         return [decode.read_network(answer) for answer in whole if answer is not None]
 
     async def _with_addresses(self, answer: decode.NetworkAnswer) -> decode.NetworkAnswer | None:
-        """None if the network was removed in the meantime."""
+        """A local network with its attached containers, or None if it was removed in the meantime."""
         if answer.scope != "local" or answer.driver in ("host", "null"):
             return answer
         try:
@@ -619,7 +659,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
 
 
 def _label_filters(labels: Mapping[str, str]) -> list[tuple[str, str]]:
-    """An empty value matches any."""
+    """The query that filters a list by labels. An empty value matches any."""
     wanted = [f"{name}={value}" if value else name for name, value in labels.items()]
     return filters_query({"label": wanted} if wanted else {})
 
@@ -633,14 +673,14 @@ class DockerEngines:
     """Engines by endpoint, one connection pool each. Closed by its owner."""
 
     def __init__(self, parallel: int = 0, read_timeout_s: float = READ_TIMEOUT_S, access: Access = NO_ACCESS) -> None:
-        """`parallel` and `read_timeout_s` apply to each engine; `parallel` 0 means two calls per core."""
+        """Keep the settings that apply to each engine. `parallel` 0 means two calls per core."""
         self._parallel = parallel
         self._read_timeout_s = read_timeout_s
         self._access = access
         self._engines: dict[str, DockerEngine] = {}
 
     def engine(self, endpoint: str) -> DockerEngine:
-        """Raises InvalidError for an unsupported endpoint."""
+        """The client of an endpoint, created on first use. Raises InvalidError for an unsupported endpoint."""
         if endpoint not in self._engines:
             self._engines[endpoint] = DockerEngine(endpoint, self._parallel, self._read_timeout_s, self._access)
         return self._engines[endpoint]

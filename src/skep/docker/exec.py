@@ -103,7 +103,10 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
 
 
 class DockerProcess:
-    """A started exec. `path` is its path in the Engine API. Only a command with a terminal has a `mark`."""
+    """A started exec. `path` is its path in the Engine API.
+
+    `mark` is the environment variable by which a hang-up finds the command. Only a command with a terminal has one.
+    """
 
     def __init__(self, http: Connection, stream: RawStream, container: str, path: str, user: str, mark: str) -> None:
         self._http = http
@@ -121,7 +124,10 @@ class DockerProcess:
 
     async def read(self) -> tuple[int, bytes] | None:
         try:
-            data = await (self._stream.read() if self._tty else self._read_frame())
+            if self._tty:
+                data = await self._stream.read()
+            else:
+                data = await self._read_frame()
         except OSError as error:
             if isinstance(error, ConnectionResetError) and self._last_input and not self._frame_left:
                 return None  # the command exited without reading all its input
@@ -134,7 +140,10 @@ class DockerProcess:
     async def _read_frame(self) -> bytes:
         """Return the next bytes of the current frame, so that a frame of any length needs little memory."""
         header = b""
-        while not self._frame_left and (data := await self._stream.read(FRAME_HEADER.size - len(header))):
+        while not self._frame_left:
+            data = await self._stream.read(FRAME_HEADER.size - len(header))
+            if not data:
+                break
             header += data
             if len(header) == FRAME_HEADER.size:
                 channel, self._frame_left = FRAME_HEADER.unpack(header)
@@ -147,7 +156,10 @@ class DockerProcess:
         return data
 
     async def _check_start(self, output: bytes) -> ExecResult | None:
-        """The engine reports a failed start as output on stdout. Before 23.0, the exit code is always 126."""
+        """The result of a failed start, or None if the command has started.
+
+        The engine reports a failed start as output on stdout. Before 23.0, the exit code is always 126.
+        """
         state = await self._inspect()
         if state is None or state.pid != 0 or not state.exit_code:
             return None
@@ -174,7 +186,7 @@ class DockerProcess:
                 return
 
     async def _is_running(self) -> bool:
-        """True if the engine does not say otherwise."""
+        """Whether the command runs. True if the engine does not say otherwise."""
         with suppress(SkepError):
             state = await self._inspect()
             return state is not None and (state.running or state.exit_code is None)
@@ -186,7 +198,10 @@ class DockerProcess:
             await self._stream.write(data)
 
     async def close_stdin(self) -> None:
-        """A terminal gets Ctrl-D, because a half-close would end its output too. An unfinished line takes two."""
+        """End the command's input.
+
+        A terminal gets Ctrl-D, because a half-close would end its output too. An unfinished line takes two.
+        """
         if self._tty:
             await self.write(CTRL_D if self._last_input in b"\r\n" else 2 * CTRL_D)
         else:
@@ -200,7 +215,10 @@ class DockerProcess:
                 await self._http.act("resize the terminal", "POST", f"{self._path}/resize", query, lane=Lane.EXEC)
 
     async def result(self) -> ExecResult:
-        """The engine stores the exit code before it ends the output. Waiting for a code could hide lost output."""
+        """The command's result, after the end of its output.
+
+        The engine stores the exit code before it ends the output. Waiting for a code could hide lost output.
+        """
         if self._start_failure is not None:
             return self._start_failure
         state = await self._inspect()
@@ -213,7 +231,8 @@ class DockerProcess:
     async def hang_up(self) -> bool:
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(HANG_UP_S):
-                if self._tty and (state := await self._inspect()) and state.running:
+                state = await self._inspect() if self._tty else None
+                if state and state.running:
                     request = ExecRequest(("sh", "-c", _HANG_UP, "sh", self._mark, str(state.pid)), user=self._user)
                     async with run_exec(self._http, self._container, request) as signalling:
                         while await signalling.read():
@@ -225,17 +244,19 @@ class DockerProcess:
         return False
 
     async def _inspect(self) -> _State | None:
-        """None if the container was removed."""
+        """The state of the exec, or None if the container was removed."""
         try:
             return await self._http.read("read the exit code", f"{self._path}/json", _State, lane=Lane.EXEC)
         except NotFoundError:
             return None
 
     async def _container_stops(self) -> bool:
+        """Whether the container has stopped, or does so within STOP_CHECKS checks."""
         path = f"containers/{quote(self._container, safe='')}/json"
         for _ in range(STOP_CHECKS):
             try:
-                if not (await self._http.read("inspect the container", path, _Container, lane=Lane.EXEC)).state.running:
+                container = await self._http.read("inspect the container", path, _Container, lane=Lane.EXEC)
+                if not container.state.running:
                     return True
             except NotFoundError:
                 return True

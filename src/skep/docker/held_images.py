@@ -16,21 +16,26 @@ _KEEP_PARENTS = [("noprune", "1")]
 
 
 class _Names(Struct, rename="pascal"):
+    """An image's ID and names, as the engine lists them."""
+
     id: str
     repo_tags: list[str] | None = None
     repo_digests: list[str] | None = None
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The containerd store also lists digests here."""
-        return _sorted(one for one in self.repo_tags or () if "@" not in one)
+        """The names with a tag. The containerd store also lists digests here."""
+        return _sorted(name for name in self.repo_tags or () if "@" not in name)
 
     @property
     def digests(self) -> tuple[str, ...]:
-        return _sorted(one for one in (*(self.repo_digests or ()), *(self.repo_tags or ())) if "@" in one)
+        names = (self.repo_digests or []) + (self.repo_tags or [])
+        return _sorted(name for name in names if "@" in name)
 
 
 class _Listed(_Names):
+    """An item of GET /images/json. `shared_size` is negative if the engine does not report it."""
+
     created: int = 0
     size: int = 0
     shared_size: int = -1
@@ -46,27 +51,34 @@ def _repository(name: str) -> str:
 
 
 class HeldImageCalls:
-    """The calls that a cleaning needs."""
+    """The calls that the removal of unused images needs."""
 
     def __init__(self, connection: Connection) -> None:
         self._http = connection
 
     async def images(self) -> Sequence[HeldImage]:
         listed = await self._http.read("list images", "images/json", list[_Listed], [("shared-size", "1")])
-        own = {one.id: max(0, one.size - one.shared_size) for one in listed if one.shared_size >= 0}
-        found = (HeldImage(one.id, one.tags, one.digests, one.created, one.size, own.get(one.id)) for one in listed)
-        return list({one.id: one for one in found}.values())
+        own_bytes = {item.id: max(0, item.size - item.shared_size) for item in listed if item.shared_size >= 0}
+        by_id = {
+            item.id: HeldImage(item.id, item.tags, item.digests, item.created, item.size, own_bytes.get(item.id))
+            for item in listed
+        }
+        return list(by_id.values())
 
     async def remove_image(self, image: HeldImage) -> None:
-        """Without force, an engine removes an ID only if it has at most one tag and one repository. So the other names
-        go first, and the tags return if the image stays."""
+        """Remove an image without force. Raises ConflictError if its tags have changed since it was listed.
+
+        Without force, an engine removes an ID only if it has at most one tag and one repository. So the other names go
+        first, and the tags return if the image stays.
+        """
         if (now := await self._names(image.id)) is None:
             return
         what = f"remove image {image.id.removeprefix('sha256:')[:12]}"
         names = (*now.tags, *now.digests)
         if now.tags != image.tags:
             raise ConflictError(f"could not {what} on {self._http.endpoint}: its tags have just changed")
-        spare = [*now.tags[1:], *(one for one in now.digests if _repository(one) != _repository(names[0]))]
+        other_digests = [digest for digest in now.digests if _repository(digest) != _repository(names[0])]
+        spare = [*now.tags[1:], *other_digests]
         try:
             for name in spare:
                 if (named := await self._names(name)) and named.id == image.id:
@@ -74,11 +86,13 @@ class HeldImageCalls:
             await self._remove(what, image.id, len(names))
         except SkepError:
             with suppress(SkepError):
-                await self._restore(image.id, now.tags[1:])
+                await self._restore_tags(image.id, now.tags[1:])
             raise
 
     async def _remove(self, what: str, image: str, names: int) -> None:
-        """On a disk without a free block, the engine drops a name and then fails to save its list of names.
+        """Remove a name or an ID, with up to `names` further attempts if the disk is full.
+
+        On a disk without a free block, the engine drops a name and then fails to save its list of names.
 
         Each attempt drops one, and the attempt after the last name frees the layers.
         """
@@ -89,7 +103,7 @@ class HeldImageCalls:
                 raise
             await self._remove(what, image, names - 1)
 
-    async def _restore(self, id: str, tags: Sequence[str]) -> None:
+    async def _restore_tags(self, id: str, tags: Sequence[str]) -> None:
         for name in tags:
             if await self._names(name) is None:
                 query = [("repo", _repository(name)), ("tag", name.rpartition(":")[2])]

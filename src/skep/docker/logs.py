@@ -28,7 +28,7 @@ _UNREADABLE_ADVICE = "the log driver does not support reading: use json-file, lo
 
 
 class LogCalls:
-    """Log streams. They have no timeout and do not count against the concurrency limit."""
+    """The call for log streams. They have no timeout and do not count against the concurrency limit."""
 
     _http: Connection
 
@@ -77,7 +77,7 @@ class LogDecoder:
         """Return the lines that this chunk completes."""
         self._buffer += chunk
         if self._tty is None and self._buffer:
-            self._tty = self._buffer[0] > _ENGINE_ERROR
+            self._tty = self._buffer[0] > _ENGINE_ERROR  # a frame would begin with the number of its stream
         entries = self._tty_entries() if self._tty else self._framed_entries()
         lines = [line for stderr, entry in entries for line in self._add(stderr, entry)]
         if len(self._buffer) > 2 * LINE_BYTES_MAX:
@@ -87,7 +87,8 @@ class LogDecoder:
     def end(self) -> list[LogLine]:
         """Return the unfinished lines. Raises a SkepError if the engine reported an error in the stream."""
         if self._error:
-            raise _error_kind(500, self._error)(shortened(self._error.strip()))
+            error_type = _error_kind(500, self._error)
+            raise error_type(shortened(self._error.strip()))
         if self._buffer and not self._tty:
             raise UnavailableError("the log ended within an entry")
         last = list(self._add(False, self._buffer)) if self._buffer else []
@@ -112,13 +113,14 @@ class LogDecoder:
         self._buffer = data[start:]
 
     def _tty_entries(self) -> Iterator[tuple[bool, bytes]]:
-        """An entry ends at a line break, or where its own timestamp is repeated."""
+        """Take complete entries from the buffer. One ends at a line break, or where its timestamp is repeated."""
         data = self._buffer
         start = 0
         while True:
             end = data.find(b"\n", start) + 1
             stamp = _TIMESTAMP.match(data, start)
-            if stamp and (repeat := data.find(stamp[0], stamp.end(), end or None)) > 0:
+            repeat = data.find(stamp[0], stamp.end(), end or None) if stamp else -1
+            if repeat > 0:
                 end = repeat
             elif self._unfinished and (lost := _LOST_BREAK.search(data, start, end or len(data))):
                 end = lost.start() + 1

@@ -26,7 +26,7 @@ _NO_ANSWER = ("dial tcp", "timeout", "Timeout", "deadline exceeded")
 _NO_LOGIN = ("no basic auth credentials", "unauthorized", "401 Unauthorized")
 """The engine relays these errors of its HTTP client with status 500."""
 
-_WORDS = {
+_DESCRIPTIONS = {
     LookupFailure.REFUSED: "refuses the login",
     LookupFailure.FAILING: "is failing",
     LookupFailure.SILENT: "does not respond",
@@ -44,11 +44,14 @@ def failure_of(image: str, status: int, message: str) -> LookupFailure:
 
 
 def _error(image: str, failure: LookupFailure, why: str) -> RegistryError:
-    return RegistryError(failure, f"could not look up {image}: {registry_host(image)} {_WORDS[failure]} ({why})")
+    return RegistryError(failure, f"could not look up {image}: {registry_host(image)} {_DESCRIPTIONS[failure]} ({why})")
 
 
 class LookupCalls:
-    """Lookups have their own concurrency limit, so that a silent registry delays no other call."""
+    """The calls that look images up, on the engine and in their registries.
+
+    Registry lookups have their own concurrency limit, so that a silent registry delays no other call.
+    """
 
     _platforms: Mapping[str, Sequence[str]] = MappingProxyType({})
     """Caches the platforms of recently resolved images, to save a second registry request."""
@@ -72,52 +75,58 @@ class LookupCalls:
         return decode.read_pinned(image, answer) if answer else None
 
     async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
-        """Keeps the tag, as the Docker CLI does: `name:tag@sha256:…`."""
+        """The image as `name:tag@sha256:…`, or None if its registry lacks it. The tag stays, as with the Docker CLI."""
         if "@" in image:
             return image
         if (answer := await self._manifest(image, insist=insist)) is None:
             return None
         name = f"{image}@{answer.descriptor.digest}"
-        self._platforms = dict([*self._platforms.items(), (name, decode.read_platforms(answer))][-MANIFESTS_MAX:])
+        entries = [*self._platforms.items(), (name, decode.read_platforms(answer))]
+        self._platforms = dict(entries[-MANIFESTS_MAX:])
         return name
 
     async def platforms(self, image: str) -> Sequence[str]:
-        """A pulled image may be multi-platform, and only its registry knows all platforms.
+        """The platforms that an image runs on, or none if they are unknown.
 
-        An image of the containerd store was built or loaded if its registry does not know its digest.
+        A pulled image may be multi-platform, and only its registry knows all platforms. An image of the containerd
+        store
+        was built or loaded if its registry does not know its digest.
         """
         if image in self._platforms:
             return self._platforms[image]
         details = None if "@" in image else await self._details(image)
-        held = decode.read_image(details) if details else None
-        is_local = held is not None and (held.is_built or is_id(image) or unaliased(image) != image)
+        local = decode.read_image(details) if details else None
+        is_local = local is not None and (local.is_built or is_id(image) or unaliased(image) != image)
         try:
-            name = f"{image}@{held.id}" if held and held.unconfirmed else image
+            name = f"{image}@{local.id}" if local and local.unconfirmed else image
             answer = None if is_local else await self._manifest(name)
         except RegistryError:
             return []  # unknown, so no node is ruled out
         if answer:
             return decode.read_platforms(answer)
-        own = platform(details.os, details.architecture) if details and held and not held.digests else ""
+        own = platform(details.os, details.architecture) if details and local and not local.digests else ""
         return [own] if own else []
 
     async def _manifest(
         self, image: str, login: str | None = None, *, insist: bool = False
     ) -> decode.ManifestAnswer | None:
-        """An image that may run without a registry does not wait for a silent one again and again."""
+        """The image's manifest, or None for an image ID or an image that the registry lacks. Raises RegistryError.
+
+        An image that may run without a registry does not wait for a silent one again and again, unless `insist` is set.
+        """
         if is_id(image):
             return None
-        held = None
+        local = None
         registry = registry_host(image)
         with suppress(RejectedError):  # the lookup reports an invalid name
-            held = await self.image(image)
-        may_be_local = held is not None and not held.digests and not insist
+            local = await self.image(image)
+        may_be_local = local is not None and not local.digests and not insist
         if may_be_local and time.monotonic() < self._silent_until_s.get(registry, 0.0):
             raise _error(image, LookupFailure.SILENT, f"it timed out within the last {SILENCE_S / 60:g} minutes")
-        patience_s = BUILT_PATIENCE_S if may_be_local and held and held.is_built else None
+        timeout_s = BUILT_PATIENCE_S if may_be_local and local and local.is_built else None
         began_s = time.monotonic()
         try:
-            answer = await self._ask_registry(image, login, patience_s)
+            answer = await self._ask_registry(image, login, timeout_s)
         except RegistryError as error:
             if error.failure is LookupFailure.SILENT and time.monotonic() - began_s >= BUILT_PATIENCE_S:
                 self._silent_until_s = {**self._silent_until_s, registry: time.monotonic() + SILENCE_S}
@@ -126,20 +135,23 @@ class LookupCalls:
         return answer
 
     async def _ask_registry(
-        self, image: str, login: str | None, patience_s: float | None
+        self, image: str, login: str | None, timeout_s: float | None
     ) -> decode.ManifestAnswer | None:
         found = Credentials(login) if login else await self._http.credentials(image)
         auth = found.header
         path = f"distribution/{image}/json"
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 what = f"look up {image}"
                 return await self._http.read(what, path, decode.ManifestAnswer, registry_auth=auth, lane=Lane.WAIT)
         except (SkepError, TimeoutError) as error:
-            if (answer := refusal_of(error)) is None:
+            refusal = refusal_of(error)
+            if refusal is None:
                 await self._http.raw("ping", "_ping")  # raises if the engine is the silent one
                 raise _error(image, LookupFailure.SILENT, "no response in time") from error
-            if (failure := failure_of(image, *answer)) is LookupFailure.MISSING:
+            status, message = refusal
+            failure = failure_of(image, status, message)
+            if failure is LookupFailure.MISSING:
                 return None
-            why = "; ".join(filter(None, (decode.redact(shortened(answer[1].strip())), found.complaint)))
+            why = "; ".join(filter(None, (decode.redact(shortened(message.strip())), found.complaint)))
             raise _error(image, failure, why) from error

@@ -104,6 +104,7 @@ def _output(command: Sequence[str | Path], *, check: bool) -> str:
 
 
 def _base() -> list[Entry]:
+    """The folders and files that every image has."""
     folders = ("bin", "sbin", "usr/bin", "usr/sbin", "etc", "root", "var/lib/docker", "proc", "sys", "dev", "www")
     return [
         *(Entry(name) for name in folders),
@@ -166,7 +167,8 @@ def example_entries() -> list[Entry]:
 
 def restic_entries(search: str) -> list[Entry]:
     """A file system like that of restic's own image: busybox, restic, and ssh if this host has it."""
-    programs = find_programs(["restic", *(["ssh"] if shutil.which("ssh", path=search) else [])], search)
+    names = ["restic", "ssh"] if shutil.which("ssh", path=search) else ["restic"]
+    programs = find_programs(names, search)
     found = re.match(r"restic (\d+)\.(\d+)", _output([programs["restic"], "version"], check=False))
     if found is None or (int(found[1]), int(found[2])) < RESTIC_MIN:
         raise RejectedError(
@@ -226,7 +228,7 @@ class NodeImages:
     """Finds or builds the image for machines; one build at a time, and a pull that failed is not tried again."""
 
     def __init__(self, engine: Engine, pull_timeout_s: float) -> None:
-        """pull_timeout_s: how long a registry may take before the image is built from this host's programs."""
+        """Use this engine. A registry may take `pull_timeout_s` before the image is built from this host's programs."""
         self._engine = engine
         self._pull_timeout_s = pull_timeout_s
         self._lock = asyncio.Lock()
@@ -240,7 +242,7 @@ class NodeImages:
         """
         async with self._lock:
             if wanted:
-                return await self._named(wanted)
+                return await self._ensure_named(wanted)
             held = await self._engine.image_ids()
             if REGISTRY_IMAGE in held:
                 return REGISTRY_IMAGE
@@ -248,14 +250,14 @@ class NodeImages:
                 return self._built
             name = built_name((await self._engine.info()).version)
             self._built = name
-            if name in held or await self._built_first(name):
+            if name in held or await self._build_unless_offered(name):
                 return name
-            if await self._pulled():
+            if await self._try_pull():
                 return REGISTRY_IMAGE
             await self._build(name)
             return name
 
-    async def _built_first(self, name: str) -> bool:
+    async def _build_unless_offered(self, name: str) -> bool:
         """Build the image, unless the registry offers its own meanwhile. A silent registry thus costs no time."""
         build = asyncio.create_task(self._build(name))
         offer = asyncio.create_task(self._is_offered())
@@ -273,13 +275,14 @@ class NodeImages:
         return True
 
     async def _is_offered(self) -> bool:
+        """Whether the registry responds, and has REGISTRY_IMAGE."""
         try:
             return await self._engine.resolve_digest(REGISTRY_IMAGE) is not None
         except SkepError:
             return False  # the build needs no registry
 
-    async def _named(self, wanted: str) -> str:
-        """The pull timeout does not apply to an explicitly named image."""
+    async def _ensure_named(self, wanted: str) -> str:
+        """Pull an explicitly named image if it is missing. The pull timeout does not apply."""
         if await self._engine.image(wanted) is None:
             try:
                 await self._engine.fetch_image(wanted)
@@ -290,7 +293,8 @@ class NodeImages:
                 ) from error
         return wanted
 
-    async def _pulled(self) -> bool:
+    async def _try_pull(self) -> bool:
+        """Pull REGISTRY_IMAGE unless an earlier pull has failed, and return whether it has worked."""
         if not self._pull_failed:
             self._pull_failed = not await self._engine.pull_image(REGISTRY_IMAGE, timeout_s=self._pull_timeout_s)
         return not self._pull_failed

@@ -27,7 +27,10 @@ class _Data(Struct):
 
 
 class ObjectCalls:
-    """Calls for configs and secrets raise UnavailableError unless the engine is a manager."""
+    """Calls for networks, configs and secrets.
+
+    Those for configs and secrets raise UnavailableError unless the engine is a manager.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._http = connection
@@ -35,8 +38,8 @@ class ObjectCalls:
     async def cluster_objects(self, kind: ObjectKind) -> Sequence[ClusterObject]:
         if kind == "network":
             networks = await self._http.read("list networks", "networks", list[dict[str, Any]])
-            return [ClusterObject(kind, one["Name"], one["Id"], one.get("Labels") or {}, one) for one in networks]
-        return [one.as_object(kind) for one in await self._http.read(f"list {kind}s", f"{kind}s", list[_Data])]
+            return [ClusterObject(kind, item["Name"], item["Id"], item.get("Labels") or {}, item) for item in networks]
+        return [item.as_object(kind) for item in await self._http.read(f"list {kind}s", f"{kind}s", list[_Data])]
 
     async def config(self, config: str) -> ClusterObject:
         return (await self._http.read(f"read config {config}", f"configs/{quote(config)}", _Data)).as_object("config")
@@ -46,10 +49,12 @@ class ObjectCalls:
         return (await self._http.create(f"create {kind} {body['Name']}", f"{kind}s/create", _Data, body=spec)).ID
 
     async def has_content(self, data: ClusterObject, content: bytes) -> bool:
-        """A Swarm never returns a secret's value, but it rejects an update that would change the value.
+        """Whether a config or secret has this content.
 
-        It checks the value before the version. An update of version 0 therefore always fails, and its error tells
-        whether the value is the same.
+        A Swarm never returns a secret's value, but it rejects an update that would change the value. It checks the
+        value
+        before the version. An update of version 0 therefore always fails, and its error tells whether the value is the
+        same.
         """
         encoded = b64encode(content).decode()
         if data.kind == "config":

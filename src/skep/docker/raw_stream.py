@@ -35,7 +35,10 @@ class _Response:
 
 
 class RawStream:
-    """Owns a non-blocking socket, and the tunnel behind it. One task may read while another writes."""
+    """A two-way byte stream that owns a non-blocking socket, and the tunnel behind it.
+
+    One task may read while another writes.
+    """
 
     def __init__(self, connection: socket.socket, tunnel: Tunnel | None = None) -> None:
         self._socket = connection
@@ -109,7 +112,7 @@ class RawStream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Waits while the engine does not read."""
+        """Send all of the data. Waits while the engine does not read."""
         await self._loop.sock_sendall(self._socket, data)
 
     def write_eof(self) -> None:
@@ -123,7 +126,7 @@ class RawStream:
 
 
 class TlsStream(RawStream):
-    """The same over TLS. The first write performs the handshake."""
+    """A RawStream over TLS. The first write performs the handshake."""
 
     def __init__(self, connection: socket.socket, context: ssl.SSLContext, hostname: str) -> None:
         super().__init__(connection)

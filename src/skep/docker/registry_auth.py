@@ -29,7 +29,7 @@ _TOKEN_USER = "<token>"
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """`header` is the secret value of X-Registry-Auth; empty without credentials.
+    """The login for one registry. `header` is the secret value of X-Registry-Auth; empty without credentials.
 
     `complaint` explains why configured credentials could not be read. It contains no secrets.
     """
@@ -61,6 +61,7 @@ async def credentials(folder: Path | None, image: str) -> Credentials:
 
 
 async def _read(source: str, content: Callable[[], bytes], registry: str) -> Credentials:
+    """The credentials for a registry in one configuration. `source` names that in errors."""
     try:
         settings = json.loads(content())
         helper = _helper(settings, registry)
@@ -79,7 +80,7 @@ class Logins:
     """Detects changes to this host's registry logins, because Swarms keep copies. Exposes only hashes."""
 
     def __init__(self, folder: Path | None, clock: Clock) -> None:
-        """`folder` is the Docker CLI's configuration directory."""
+        """Watch the logins in `folder`, the Docker CLI's configuration directory."""
         self._folder = folder
         self._clock = clock
         self._known: dict[str, _CachedLogin] = {}
@@ -92,7 +93,8 @@ class Logins:
             return ""
         registry = registry_of(image)
         async with self._locks.setdefault(registry, asyncio.Lock()):
-            known, now_s = self._known.get(registry), self._clock.monotonic_s()
+            known = self._known.get(registry)
+            now_s = self._clock.monotonic_s()
             if known is None or known.stamp != stamp or now_s - known.at_s >= HELPER_TRUST_S:
                 header = (await credentials(self._folder, image)).header
                 mark = hashlib.sha256(header.encode()).hexdigest() if header else ""
@@ -126,6 +128,7 @@ class _HelperError(Exception):
 
 
 def _helper(settings: Mapping[str, Any], registry: str) -> str:
+    """The name of the credential helper for a registry, or an empty string."""
     helpers = settings.get("credHelpers") or {}
     name = next((helpers[key] for key in helpers if _host(key) == _host(registry)), settings.get("credsStore") or "")
     if "/" in name:
@@ -148,7 +151,7 @@ def _stored(settings: Mapping[str, Any], registry: str) -> dict[str, str]:
 
 
 def _host(key: str) -> str:
-    """Older clients wrote URLs: `https://registry.example.com/v1/`."""
+    """The host in a credential key. Older clients wrote URLs: `https://registry.example.com/v1/`."""
     return key.partition("://")[2].partition("/")[0] if "://" in key else key.partition("/")[0]
 
 

@@ -112,7 +112,10 @@ def tls_fault(error: ssl.SSLError, files: TlsFiles) -> str:
 
 
 def hung_up_fault(files: TlsFiles) -> str:
-    """With TLS 1.3 the engine checks the client certificate after the handshake, and its alert can get lost."""
+    """Explains a connection that the engine has closed right after the handshake.
+
+    With TLS 1.3 the engine checks the client certificate after the handshake, and its alert can get lost.
+    """
     if files.cert:
         return f"the engine disconnected after the handshake: it may have refused the client certificate {files.cert}"
     return "the engine disconnected after the handshake: it may require a client certificate (cert.pem and key.pem)"

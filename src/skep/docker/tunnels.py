@@ -44,8 +44,10 @@ with _fallback_home():  # the import fails without a home directory
     from aiodocker.stream import Stream
 
 GREETING_TIMEOUT_S = 9
-"""Time to start the Docker CLI and get the first response. It is shorter than the probe timeout (10
-s), so that users see the tunnel's error."""
+"""Time to start the Docker CLI and get the first response.
+
+It is shorter than the probe timeout (10 s), so that users see the tunnel's error.
+"""
 KEEPALIVE_S = 60.0
 """How long an idle connection is kept: a new one costs a process on the other side."""
 HANDSHAKES_MAX = 8
@@ -120,20 +122,21 @@ class TunnelConnector(aiohttp.BaseConnector):
         _, protocol = await self._loop.create_connection(self._factory, sock=ours)
         return protocol
 
-    async def _greeted(self, ours: socket.socket, tunnel: Tunnel) -> tuple[socket.socket, Tunnel]:
+    async def _register_and_greet(self, ours: socket.socket, tunnel: Tunnel) -> tuple[socket.socket, Tunnel]:
         self._tunnels.add(tunnel)
         tunnel.task.add_done_callback(lambda _: self._tunnels.discard(tunnel))
         await self._greet(ours, tunnel)
         return ours, tunnel
 
     async def _greet(self, ours: socket.socket, tunnel: Tunnel) -> None:
+        """Ping the engine through a new tunnel. Without a response, ends the tunnel and raises UnreachableError."""
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
-                head = await self._answer(ours)
+                head = await self._ping(ours)
         except OSError as error:  # and its TimeoutError
-            words = await tunnel.error_output()
+            stderr = await tunnel.error_output()
             late = " in time" if isinstance(error, TimeoutError) else ""
-            raise UnreachableError(f"{self.name} did not reach the engine{late}: {words or 'no output'}") from error
+            raise UnreachableError(f"{self.name} did not reach the engine{late}: {stderr or 'no output'}") from error
         except BaseException:
             tunnel.terminate()
             raise
@@ -141,7 +144,7 @@ class TunnelConnector(aiohttp.BaseConnector):
             await tunnel.end()
             raise UnreachableError(self.not_http_message(head[:200].decode(errors="replace").strip()))
 
-    async def _answer(self, ours: socket.socket) -> bytes:
+    async def _ping(self, ours: socket.socket) -> bytes:
         """Pings the engine and returns the response head. Raises ConnectionError if no data arrives."""
         await self._loop.sock_sendall(ours, _GREETING)
         head = b""
@@ -185,18 +188,18 @@ class _ExecTunnel(Tunnel):
 
     async def _relay(self) -> None:
         """Runs until either side disconnects. Errors reach the caller as a broken connection."""
-        ways = [asyncio.create_task(self._inwards()), asyncio.create_task(self._outwards())]
+        relays = [asyncio.create_task(self._relay_to_engine()), asyncio.create_task(self._relay_from_engine())]
         try:
-            await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(relays, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for way in ways:
-                way.cancel()
-            await asyncio.gather(*ways, return_exceptions=True)
+            for relay in relays:
+                relay.cancel()
+            await asyncio.gather(*relays, return_exceptions=True)
             self._socket.close()
             with contextlib.suppress(aiohttp.ClientError, OSError, RuntimeError):
                 await self._stream.close()
 
-    async def _inwards(self) -> None:
+    async def _relay_to_engine(self) -> None:
         loop = asyncio.get_running_loop()
         while data := await loop.sock_recv(self._socket, CHUNK):
             with contextlib.suppress(OSError, AssertionError):  # the exec has ended, but its output may be unread
@@ -214,10 +217,10 @@ class _ExecTunnel(Tunnel):
             transport.write_eof()
         return True
 
-    async def _outwards(self) -> None:
+    async def _relay_from_engine(self) -> None:
         loop = asyncio.get_running_loop()
         while (message := await self._stream.read_out()) is not None:
-            if message.stream == 2:
+            if message.stream == 2:  # stderr
                 self._stderr = (self._stderr + message.data)[-STDERR_BYTES:]
             else:
                 await loop.sock_sendall(self._socket, message.data)
@@ -259,7 +262,7 @@ class ExecConnector(TunnelConnector):
     name = "the Docker CLI in the container"
 
     def __init__(self, container: str, outer: Callable[[], OuterRoute]) -> None:
-        """`outer` opens the route to the container's host engine on first use."""
+        """Set up the pool. `outer` opens the route to the container's host engine on first use."""
         super().__init__()
         self._container = container
         self._open = outer
@@ -275,12 +278,12 @@ class ExecConnector(TunnelConnector):
             await route.close()
 
     async def dial(self) -> tuple[socket.socket, Tunnel]:
-        stream = await self._translated(self._start_exec())
+        stream = await self._translating_errors(self._start_exec())
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         theirs.setblocking(False)
         try:
-            return await self._greeted(ours, _ExecTunnel(stream, theirs))
+            return await self._register_and_greet(ours, _ExecTunnel(stream, theirs))
         except BaseException:
             ours.close()
             raise
@@ -298,7 +301,7 @@ class ExecConnector(TunnelConnector):
         await started._init()
         return started
 
-    async def _translated(self, starting: Coroutine[Any, Any, Stream]) -> Stream:
+    async def _translating_errors(self, starting: Coroutine[Any, Any, Stream]) -> Stream:
         """Converts a failure of the outer engine to UnreachableError."""
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
@@ -317,7 +320,7 @@ class ExecConnector(TunnelConnector):
 
 # --- ssh: one session for each connection, with the socket as its stdin and stdout
 
-RETRY_PATIENCE_S = 8.0
+LOGIN_RETRY_WAIT_S = 8.0
 """How long a call waits for a host whose last login failed. It is shorter than the probe timeout (10 s), so that users
 see ssh's error."""
 
@@ -331,7 +334,7 @@ def dial_command(endpoint: str) -> str:
 
 
 class _SshTunnel(Tunnel):
-    """One session."""
+    """A tunnel that is one ssh session."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -356,7 +359,7 @@ class SshConnector(TunnelConnector):
     name = "ssh"
 
     def __init__(self, endpoint: str, shared: Ssh | None) -> None:
-        """Without `shared`, the pool logs in by itself."""
+        """Set up the pool. Without the `shared` connections, it logs in by itself."""
         super().__init__()
         self._target = ssh_target(endpoint)
         self._command = dial_command(endpoint)
@@ -378,8 +381,8 @@ class SshConnector(TunnelConnector):
             return await self._ssh.open(
                 self._target,
                 self._command,
-                lambda ours, session: self._greeted(ours, _SshTunnel(session)),
-                patience_s=RETRY_PATIENCE_S,
+                lambda ours, session: self._register_and_greet(ours, _SshTunnel(session)),
+                patience_s=LOGIN_RETRY_WAIT_S,
             )
         except SshError as error:
             raise UnreachableError(str(error)) from error
