@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 OWNER_LABEL = "skep.scratch"
-"""On each service, network and scratch volume of a stack transfer: its ID."""
+"""The label on each service, network and scratch volume of a stack transfer. Its value is that one's `owner` ID."""
 
 SCRATCH_PREFIX = "skep-scratch-"
 """Begins the name of each scratch volume. skep removes no other volume, whatever its labels say."""
@@ -21,10 +21,12 @@ class AppRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class AppOrder:
-    """One container. All of its steps need the same order.
+    """The description of one job: a dump, copy, load or verification. All calls about the job need the same order.
 
     name: of its service, never used before. At most 58 letters and digits, with `-` inside.
-    node: an ID. owner: the ID of the stack transfer. service: the short name, as in the stack file.
+    node: the ID of the node that runs it.
+    owner: the `owner` ID of its stack transfer.
+    service: the short name, as in the stack file.
     image: replaces that of the live service, or of the stack file if there is no such service.
     dump: the scratch volume that `dump` writes and `load` reads.
     copy: for `load` and `verify`, the name of the copy. Its network has that name too.

@@ -1,6 +1,7 @@
-"""A *set* is one backup of a stack. Its *parts* are snapshots, each of a volume's files or of a dump.
+"""Sets: the backups of whole stacks, as a repository holds them.
 
-A last tiny snapshot, the *seal*, names the parts and makes them count. `planner/backups/restic_tags.py` has the format.
+A set's *parts* are snapshots, each of a volume's files or of a dump. A last tiny snapshot, the *seal*, names the parts
+and makes them count. `planner/backups/restic_tags.py` has the format.
 """
 
 from collections.abc import Mapping
@@ -77,6 +78,7 @@ class BackupSet:
 
     @property
     def is_whole(self) -> bool:
+        """Whether it can be restored."""
         return self.is_readable and not self.missing
 
     @property

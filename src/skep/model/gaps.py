@@ -35,5 +35,5 @@ class Gap:
     services: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        users = f" of {', '.join(self.services)}" * bool(self.services)
+        users = f" of {', '.join(self.services)}" if self.services else ""
         return f"{self.kind.replace('-', ' ')} {self.name}{users}: {self.detail}"

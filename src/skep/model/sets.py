@@ -1,5 +1,8 @@
 """Stack transfers: the backups, restores and drills of whole stacks.
 
+A *set* is one backup of a stack (`backup_sets.py`). A *drill* is a trial restore into temporary scratch volumes. A
+*copy* is a second, isolated instance of a service, which loads or verifies data. `controller/sets/` tells the rest.
+
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
@@ -11,7 +14,7 @@ from skep.model.transfers import StackVolumesRequest, TransferItem, TransferStat
 
 
 class StackTransferKind(StrEnum):
-    """What a stack transfer does."""
+    """The kinds of stack transfers."""
 
     BACKUP = "backup"
     RESTORE = "restore"
@@ -30,7 +33,9 @@ class StackStep(StrEnum):
     COPY = "copy"
     """Start a copy of a service, and wait until it is healthy."""
     LOAD = "load"
+    """Load a dump into a copy."""
     VERIFY = "verify"
+    """Run the service's `verify` command against its copy."""
     FINISH = "finish"
     """Stop a loaded copy cleanly."""
     VOLUMES = "volumes"
@@ -40,16 +45,16 @@ class StackStep(StrEnum):
     SAVE = "save"
     """Take a snapshot of a dump."""
     SEAL = "seal"
-    """Make the set count."""
+    """Write the snapshot that names all parts, and so makes the set count."""
     ABORT = "abort"
-    """After a failure, have the transfer of the volumes take its way back."""
+    """After a failure, have the transfer of the volumes roll back."""
     CLEAN = "clean"
     """Remove the jobs, copies and scratch volumes."""
     DONE = "done"
 
 
 class Proof(StrEnum):
-    """What a drill or restore has shown about a set."""
+    """The result of a drill or restore that has succeeded: how much it has shown about its set."""
 
     FILES = "files restored"
     VERIFIED = "verified"
@@ -65,7 +70,7 @@ class StackTransferRequest:
     at_s, set_id: take the newest set up to this wall time, or the one whose ID starts so.
     force: a restore may replace data, and a backup may risk a full disk.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
-    fill: a restore takes only these volumes, each to the node with this ID, where it must be missing or partial.
+    fill: a rebuild restores only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
@@ -150,7 +155,7 @@ class StackTransfer:
 
 @dataclass(frozen=True, slots=True)
 class StackTransferPlanView:
-    """What a request would do.
+    """The plan of a backup, restore or drill: what its request would do.
 
     `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
     for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first.
@@ -172,7 +177,10 @@ class StackTransferPlanView:
 
 @dataclass(frozen=True, slots=True)
 class SetView:
-    """A whole set. `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed."""
+    """A backup of a stack that can be restored.
+
+    `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed.
+    """
 
     id: str
     time_s: float
@@ -206,7 +214,7 @@ class StackBackupsView:
 
 @dataclass(frozen=True, slots=True)
 class StackTransferRecord:
-    """What the store knows about a stack's transfers.
+    """The history of a stack's transfers, without their steps.
 
     transfers: the active and the kept ones, newest first.
     backup_due_s, drill_due_s: the latest due time that was ever dealt with, or 0.
@@ -235,11 +243,13 @@ class StackTransferRecord:
 
 @dataclass(frozen=True, slots=True)
 class StoredStep:
-    """A step for one volume or service, or for all. Its job runs on the node with the ID `node`, or on any.
+    """One step of a stack transfer, for one volume or service, or for the whole stack.
 
     number: its place in the list of steps. It starts when the steps `after` are done, and not before `retry_s`.
+    node: the ID of the node on which its job runs, or empty for any.
     mounts: the volumes that a copy gets.
-    state: it is `started` before anything is done for it, and `seen` once its job is known to exist.
+    state: it is `started` before anything is done for it, and `seen` once its job is known to exist. After a failure of
+        the transfer, it is `aborted` if it ran, and `skipped` if it waited.
     tries: the number of its jobs that have failed.
     """
 
@@ -263,10 +273,11 @@ class StoredStep:
 class StoredStackTransfer:
     """A stack transfer with the state of its steps. Only `transfer` stays after the clean-up.
 
-    owner: names its jobs, its scratch volumes and the transfer of its `volumes`. Unlike its ID, it never comes again.
-    volumes: has an item for each of the transfer's parts, in their order.
+    owner: the ID in the names and labels of its jobs and scratch volumes, and of the transfer of its `volumes`. Unlike
+        the ID that users see, it never comes again.
+    volumes: the request for the transfer of the real volumes. It has an item for each part, in their order.
     volume_bytes: in a backup, the sizes of the volumes whose dumps it takes.
-    basis: identifies the state of the stack for which a backup was planned.
+    basis: the `StackObservation.fingerprint` for which a backup was planned.
     revision, images: those that ran at the wall time `begun_s`.
     outcome: its state after the clean-up, if it has failed or was cancelled.
     """
@@ -285,10 +296,12 @@ class StoredStackTransfer:
 
     @property
     def is_unfinished(self) -> bool:
+        """Whether it is active, or still has to clean up."""
         return bool(self.steps)
 
     @property
     def is_rebuild(self) -> bool:
+        """Whether it is a restore that fills the volumes of a new Swarm, for `skep install --restore`."""
         return bool(self.request and self.request.fill)
 
     @property

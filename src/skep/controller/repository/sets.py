@@ -1,4 +1,7 @@
-"""Stores the transfers of each stack in one document. The leader has them all in memory, so reads never wait."""
+"""Stores the backups, restores and drills of each stack in one document.
+
+The leader has all documents in memory, so reads never wait.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -13,7 +16,10 @@ from skep.store.documents import STACK_TRANSFERS_PATH
 
 
 class StackTransferRecords:
-    """`listeners` are called with the stack's name after each change. A follower calls `load` before it reads."""
+    """The stored transfers of all stacks, and the unstored progress of the active ones.
+
+    `listeners` are called with the stack's name after each change. A follower calls `load` before it reads.
+    """
 
     def __init__(self, store: LeaderStore) -> None:
         self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
@@ -27,12 +33,13 @@ class StackTransferRecords:
     ) -> StoredStackTransfers:
         """Store a change, and return the document. While `change` runs, no other document is about to change."""
         async with self._lock:
-            return (await self._documents.update(stack, StoredStackTransfers(stack), change))[1]
+            _, after = await self._documents.update(stack, StoredStackTransfers(stack), change)
+            return after
 
     async def change_transfer(
         self, transfer: StackTransfer, change: Callable[[StoredStackTransfer], StoredStackTransfer]
     ) -> StoredStackTransfer | None:
-        """Like `change`, for one transfer. None if it is no longer kept."""
+        """Store a change of one transfer, and return the result. None if the history no longer keeps that transfer."""
 
         def changed(document: StoredStackTransfers) -> StoredStackTransfers:
             stored = document.named(transfer.id)
@@ -53,21 +60,29 @@ class StackTransferRecords:
         return [stored for document in documents for stored in document.transfers if stored.is_unfinished]
 
     def reservations(self) -> list[Reservation]:
+        """The volumes and nodes that the active stack transfers need, and that others must leave alone."""
         return [reservation_of(stored.transfer) for stored in self.unfinished() if stored.transfer.is_active]
 
     def of(self, stack: str) -> StackTransferRecord:
+        """The stack's transfers as users see them: with their progress, and without their steps."""
         document = self.document(stack)
-        transfers = tuple(self._shown(stored.transfer) for stored in document.transfers)
-        good, lost = (None, document.last_good) if document.lost_with else (document.last_good, None)
+        is_repository_lost = bool(document.lost_with)
         return StackTransferRecord(
-            stack, transfers, document.backup_due_s, document.drill_due_s, good, document.last_proof, lost
+            stack,
+            tuple(self._with_progress(stored.transfer) for stored in document.transfers),
+            document.backup_due_s,
+            document.drill_due_s,
+            last_good=None if is_repository_lost else document.last_good,
+            last_proof=document.last_proof,
+            lost_backup=document.last_good if is_repository_lost else None,
         )
 
     def all(self) -> list[StackTransferRecord]:
         return [self.of(stack) for stack in sorted(self._documents.known)]
 
-    def _shown(self, transfer: StackTransfer) -> StackTransfer:
-        now = self._progress.get(transfer.stack)
-        if now is None or (now.id, now.step) != (transfer.id, transfer.step):
+    def _with_progress(self, transfer: StackTransfer) -> StackTransfer:
+        """Add the progress from `show`, unless that is of another transfer or step."""
+        shown = self._progress.get(transfer.stack)
+        if shown is None or (shown.id, shown.step) != (transfer.id, transfer.step):
             return transfer
-        return replace(transfer, message=now.message, bytes_done=now.bytes_done, bytes_total=now.bytes_total)
+        return replace(transfer, message=shown.message, bytes_done=shown.bytes_done, bytes_total=shown.bytes_total)

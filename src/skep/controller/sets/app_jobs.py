@@ -1,4 +1,13 @@
-"""Creates, observes, stops and removes the dumps, copies, loads and verifications. Every step can be repeated."""
+"""Runs the jobs of a stack transfer that use a service's own image: dumps, copies, loads and verifications.
+
+A stack file gives a database the commands `dump`, `load` and `verify` under `x-skep`. `dump` connects to the live
+service, and writes to a scratch volume. `load` and `verify` connect to a *copy*: a second instance of the service on an
+isolated network. Each of the four is a Swarm service with one task that is never restarted, described by an `AppOrder`.
+
+Two of them need a *helper job* of skep's own image. One makes the dump's volume writable for any user. The other checks
+that a loaded copy has left its data in its volume. `planner/sets/app_requests.py` builds all these services, and
+`planner/sets/app_outcomes.py` judges how they end.
+"""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -34,13 +43,16 @@ from skep.store.documents import spec_of
 PROGRESS_S = 5.0
 """The time between two reads of a command's log."""
 
-_CHORE = "-vol"
-"""Ends the name of the job that opens a dump's volume, or checks a copy's."""
+_HELPER = "-vol"
+"""Added to the name of an order's job, this gives the name of its helper job."""
 
 
 @dataclass(slots=True)
 class _Watch:
-    """A container has been in `state` since `since_s`. Its log was last read at `read_s`."""
+    """The last known progress of a job, by which a stall is noticed. Times are monotonic.
+
+    The job has been in `state` since `since_s`. Its log was last read at `read_s`.
+    """
 
     state: JobState
     since_s: float
@@ -48,7 +60,10 @@ class _Watch:
 
 
 class AppJobs:
-    """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
+    """Creates, observes, stops and removes the jobs of `AppOrder`s. Each call can be repeated.
+
+    UnavailableError and NotReadyError mean that the cluster cannot be seen now, and that the caller should try again.
+    """
 
     def __init__(
         self,
@@ -68,80 +83,112 @@ class AppJobs:
         self._watches: dict[str, _Watch] = {}
 
     async def create(self, order: AppOrder) -> None:
-        """RejectedError if the container cannot start."""
-        original = await self._original(order)
+        """Create the order's job, unless it exists. Raises RejectedError if it cannot start."""
+        original = await self._original_service(order)
         if fault := app_requests.order_fault(order, original):
             raise RejectedError(fault)
-        with self._hidden(order, original).removed_from_errors():
+        with self._hidden_values(order, original).removed_from_errors():
             async with self._jobs.manager(order.cluster) as manager:
-                body = await self._request(manager, order, original)
+                body = await self._service_spec(manager, order, original)
             if order.role is AppRole.DUMP:
-                await self._create_chore(order, "open", order.dump)
+                await self._create_helper(order, "open", order.dump)
             await self._driver(order).create(Job(order.cluster, body, login=self._logins.for_image(image_of(body))))
 
     async def observe(self, order: AppOrder) -> JobState | None:
-        """None if the job does not exist. A healthy copy is `Done`, and runs on. A stall is a `JobFailure`."""
-        if (parts := await self._driver(order).observe()) is None:
+        """The state of the order's job, or None if it does not exist.
+
+        A command is `Done` when it exits with code 0. A copy is `Done` once it is healthy, and then runs on; any exit
+        is its failure. A job that makes no progress for too long has failed too.
+        """
+        parts = await self._driver(order).observe()
+        if parts is None:
             return None
-        part = parts[0] if parts else None
+        part = parts[0] if parts else None  # the job's only container, once Swarm has made its task
+        is_copy = order.role is AppRole.COPY
         if part and part.end:
-            is_done = part.end == SUCCESS and order.role is not AppRole.COPY
+            is_done = part.end == SUCCESS and not is_copy
             outcome = Done() if is_done else await self._failure(order, part, part.end)
             return JobState(outcome, part.may_run, part.has_started)
-        if part and part.has_started and order.role is AppRole.COPY:
+        if part and part.has_started and is_copy:
+            # Swarm reports the start only once the health check passes. Without a check, the start proves nothing.
             self._watches.pop(order.name, None)
             is_unchecked = await self._lacks_health_check(order, part)
             return JobState(app_outcomes.no_health_check(order) if is_unchecked else Done(), has_started=True)
-        for chore in await self._driver(order, _CHORE).observe() or () if order.role is AppRole.DUMP else ():
-            if chore.end and chore.end != SUCCESS:
-                return JobState(app_outcomes.failure(order, chore.node_name, chore.end))
-        return await self._waiting(order, part)
+        if order.role is AppRole.DUMP:
+            # The dump waits until its helper has made the volume writable, so the helper's failure is the dump's.
+            for helper in await self._driver(order, _HELPER).observe() or ():
+                if helper.end and helper.end != SUCCESS:
+                    return JobState(app_outcomes.failure(order, helper.node_name, helper.end))
+        return await self._progress(order, part)
 
     async def finish(self, order: AppOrder) -> Done | JobFailure | None:
-        """Stop a loaded copy. `Done` if it has exited cleanly, and has left its data in the volume. None until then."""
-        if (checks := await self._driver(order, _CHORE).observe()) is None:
+        """Stop a loaded copy, and then check its volume with a helper job. Call this until it no longer returns None.
+
+        The volume's files may become the live database. So the result is `Done` only if the copy has exited cleanly,
+        and has left its data in that volume.
+        """
+        checks = await self._driver(order, _HELPER).observe()
+        if checks is None:  # the check is created only after a clean stop
             return await self._stop_and_check(order)
         if checks and (end := checks[0].end):
             return Done() if end == SUCCESS else app_outcomes.failed_check(order, checks[0].node_name, end)
-        return await self._unfinished(order)
+        return await self._failure_while_finishing(order)
 
     async def stop(self, order: AppOrder) -> bool:
-        """Whether the container has certainly ended for good. It may write on as long as its node is down."""
-        return all([await self._driver(order, suffix).end() for suffix in ("", _CHORE)])
+        """Stop the job and its helper. Returns whether both have certainly ended, and can never start again.
+
+        That is not certain while their node is down: it may only be cut off, and the container may still write.
+        """
+        has_job_ended = await self._driver(order).end()
+        has_helper_ended = await self._driver(order, _HELPER).end()
+        return has_job_ended and has_helper_ended
 
     async def remove(self, order: AppOrder) -> None:
-        """Stop it first if it `may_run`. `Scratch` removes the networks and volumes."""
-        for suffix in ("", _CHORE):
+        """Remove the services of the job and its helper. Call `stop` first if it may still run.
+
+        `Scratch` removes the networks and volumes.
+        """
+        for suffix in ("", _HELPER):
             await self._driver(order, suffix).remove()
         self._watches.pop(order.name, None)
 
     def _driver(self, order: AppOrder, suffix: str = "") -> JobDriver:
+        """The handle of the order's job, or with `_HELPER` that of its helper job."""
         return self._jobs.named(order.cluster, order.name + suffix)
 
-    # --- Requests
+    # --- Building the services
 
-    async def _original(self, order: AppOrder) -> Original:
-        """The service as it runs, if it does: the stored stack may already be the release that waits for a backup."""
-        name = f"{order.stack}_{order.service}"
-        documents = [await self._catalog.get(key) for key in (Key(Kind.WORKLOAD, name), Key(Kind.STACK, order.stack))]
-        declared: list[StackOrigin | StackService] = []
-        for spec in (spec_of(document.spec) for document in documents if document and not document.fault):
+    async def _original_service(self, order: AppOrder) -> Original:
+        """Find the service whose image and settings the job takes, and the command for its role.
+
+        The live service comes first, then its stored workload, and then the stack file, which may already be the next
+        release that waits for this backup. Raises RejectedError if neither declares commands for the service.
+        """
+        workload = await self._catalog.get(Key(Kind.WORKLOAD, f"{order.stack}_{order.service}"))
+        stack = await self._catalog.get(Key(Kind.STACK, order.stack))
+        candidates: list[StackOrigin | StackService] = []
+        for spec in (spec_of(document.spec) for document in (workload, stack) if document and not document.fault):
             if isinstance(spec, WorkloadSpec) and spec.stack and spec.stack.stack == order.stack:
-                declared.append(spec.stack)
+                candidates.append(spec.stack)
             elif isinstance(spec, StackSpec):
                 services = (service for service in spec.contents.services if service.name == order.service)
-                declared += (with_deployed_names(service, spec.contents) for service in services)
-        if (found := next((service for service in declared if service.options.commands), None)) is None:
+                candidates += (with_deployed_names(service, spec.contents) for service in services)
+        declared = next((service for service in candidates if service.options.commands), None)
+        if declared is None:
             raise RejectedError(f"stack {order.stack} has no service {order.service} with x-skep.load or x-skep.verify")
         async with self._jobs.manager(order.cluster) as manager:
-            live = await service_named(manager, str(found.body["Name"]))
-        command = found.options.commands.get(order.role.title(), "")
-        body = live.spec if live else found.body
-        if is_stopped(body) or (documents[0] and must_not_run(documents[0])):
-            body = app_requests.at_next_start(body, found.body)
-        return Original(body, command, found.options.dump_of)
+            live = await service_named(manager, str(declared.body["Name"]))
+        command = declared.options.commands.get(order.role.title(), "")
+        body = live.spec if live else declared.body
+        if is_stopped(body) or (workload and must_not_run(workload)):
+            body = app_requests.at_next_start(body, declared.body)
+        return Original(body, command, declared.options.dump_of)
 
-    async def _request(self, manager: Engine, order: AppOrder, original: Original) -> JsonObject:
+    async def _service_spec(self, manager: Engine, order: AppOrder, original: Original) -> JsonObject:
+        """Build the job's service, with the IDs of its networks, configs and secrets.
+
+        For a copy, this creates its network first.
+        """
         labels = self._labels(order)
         if order.role is AppRole.COPY and order.name not in await manager.network_ids():
             with suppress(ConflictError):
@@ -152,24 +199,31 @@ class AppJobs:
             raise RejectedError(f"{app_outcomes.subject(order)} cannot start: {missing}")
         return with_ids(body, names)
 
-    async def _create_chore(self, order: AppOrder, chore: Chore, volume: str, words: Sequence[str] = ()) -> None:
+    async def _create_helper(self, order: AppOrder, chore: Chore, volume: str, words: Sequence[str] = ()) -> None:
+        """Create the order's helper job, which does `chore` on `volume`. `words` are further arguments."""
         async with self._jobs.manager(order.cluster) as manager:
             image = await self._image.reference(order.cluster, manager, is_urgent=True)
-        labels = self._labels(order, _CHORE)
-        body = app_requests.chore_service(chore, order.name + _CHORE, order.node, volume, image, labels, words)
-        await self._driver(order, _CHORE).create(Job(order.cluster, body))
+        labels = self._labels(order, _HELPER)
+        body = app_requests.chore_service(chore, order.name + _HELPER, order.node, volume, image, labels, words)
+        await self._driver(order, _HELPER).create(Job(order.cluster, body))
 
     def _labels(self, order: AppOrder, suffix: str = "") -> Mapping[str, str]:
         return {**self._jobs.labels(order.name + suffix), OWNER_LABEL: order.owner}
 
-    def _hidden(self, order: AppOrder, original: Original) -> HiddenValues:
-        stack, own = map(self._catalog.hidden_values, (Key(Kind.STACK, order.stack), Key(Kind.WORKLOAD, original.name)))
-        return stack | own | HiddenValues(lambda: [values_of_service(original.spec)])
+    def _hidden_values(self, order: AppOrder, original: Original) -> HiddenValues:
+        """The values that no error may show, such as passwords: those of the stack, the workload and its service."""
+        of_stack = self._catalog.hidden_values(Key(Kind.STACK, order.stack))
+        of_workload = self._catalog.hidden_values(Key(Kind.WORKLOAD, original.name))
+        return of_stack | of_workload | HiddenValues(lambda: [values_of_service(original.spec)])
 
     # --- Observations
 
     async def _lacks_health_check(self, order: AppOrder, part: JobPart) -> bool:
-        """Only the node's own engine tells. Without it, a command that comes too early fails by itself."""
+        """Whether the copy is known to run without a health check, from its service or from its image.
+
+        Only the node's own engine can tell. If that cannot be asked, the answer is False: a command that connects too
+        early then fails by itself.
+        """
         with suppress(UnavailableError, NotReadyError, RejectedError):
             if part.task and part.node and (engine := await self._engine_of(order.cluster, part.node)):
                 container = await engine.container(part.task.container_id)
@@ -177,59 +231,74 @@ class AppJobs:
         return False
 
     async def _stop_and_check(self, order: AppOrder) -> JobFailure | None:
+        """Stop the copy. Once it has exited cleanly, create the helper job that checks its volume."""
         parts = await self._driver(order).stop()
         if is_stopping(parts):
-            return await self._unfinished(order)
+            return await self._failure_while_finishing(order)
         if failure := app_outcomes.unclean_stop(order, parts[0] if parts else None):
             return failure
-        original = await self._original(order)
-        volume = dict(order.volumes).get(original.dump_of, order.volumes[0][1])
-        await self._create_chore(order, "check", volume, app_requests.other_data(original))
+        original = await self._original_service(order)
+        _, first_mounted = order.volumes[0]
+        loaded_volume = dict(order.volumes).get(original.dump_of, first_mounted)
+        await self._create_helper(order, "check", loaded_volume, app_requests.other_data(original))
         return None
 
-    async def _unfinished(self, order: AppOrder) -> JobFailure | None:
+    async def _failure_while_finishing(self, order: AppOrder) -> JobFailure | None:
+        """Why the stop or check of a copy is given up, if so: its node takes no tasks, or it takes too long."""
         closed = await self._jobs.closed_node(order.cluster, order.node)
-        return closed or self._stall(order, JobState(has_started=True))
+        return closed or self._check_stall(order, JobState(has_started=True))
 
-    async def _waiting(self, order: AppOrder, part: JobPart | None) -> JobState:
+    async def _progress(self, order: AppOrder, part: JobPart | None) -> JobState:
+        """The state of a job that has not ended. It fails if it cannot start on its node, or if it stalls."""
         if part and part.has_started:
-            watch = self._watch(order)
-            now_s = self._clock.monotonic_s()
-            done = watch.state.done_bytes
-            if now_s - watch.read_s >= PROGRESS_S:
-                watch.read_s, done = now_s, max(done, app_outcomes.done_bytes(await self._log(order, part)))
-            state = JobState(has_started=True, done_bytes=done)
+            state = JobState(has_started=True, done_bytes=await self._done_bytes(order, part))
         else:
             state = JobState(detail=part.detail if part else "")
-        closed = await self._jobs.closed_node(order.cluster, order.node) if state.detail else None
-        return replace(state, outcome=closed or self._stall(order, state))
+        closed_node = await self._jobs.closed_node(order.cluster, order.node) if state.detail else None
+        return replace(state, outcome=closed_node or self._check_stall(order, state))
+
+    async def _done_bytes(self, order: AppOrder, part: JobPart) -> int:
+        """The bytes of the dump that a command has written or read. Its log is read at most once in PROGRESS_S."""
+        watch = self._watch(order)
+        now_s = self._clock.monotonic_s()
+        known = watch.state.done_bytes
+        if now_s - watch.read_s < PROGRESS_S:
+            return known
+        logged = app_outcomes.done_bytes(await self._read_log(order, part))
+        watch.read_s = now_s
+        return max(known, logged)
 
     def _watch(self, order: AppOrder) -> _Watch:
         now_s = self._clock.monotonic_s()
         return self._watches.setdefault(order.name, _Watch(JobState(), now_s, now_s))
 
-    def _stall(self, order: AppOrder, state: JobState) -> JobFailure | None:
+    def _check_stall(self, order: AppOrder, state: JobState) -> JobFailure | None:
+        """Note the job's state, and return a failure if that has not changed for too long."""
         watch = self._watch(order)
         now_s = self._clock.monotonic_s()
-        if (progress := replace(state, detail="")) != watch.state:
+        progress = replace(state, detail="")  # another message about why it waits is no progress
+        if progress != watch.state:
             watch.state = progress
             watch.since_s = now_s
         return app_outcomes.stall(order, state, now_s - watch.since_s)
 
     async def _failure(self, order: AppOrder, part: JobPart, end: Verdict) -> JobFailure:
-        """Without the stack, its hidden values are unknown, and so the log stays out."""
+        """Describe a job's failure. If its process has exited, add its last error lines, without passwords."""
+        # If the service is no longer declared, the values to hide are unknown, and so the log stays out.
         with suppress(RejectedError):
             if end.exit_code is not None:
-                original = await self._original(order)
-                log = await self._log(order, part)
+                original = await self._original_service(order)
+                log = await self._read_log(order, part)
                 lines = [line.text.strip() for line in log if line.stderr and line.text.strip()][-ERROR_LINES:]
-                errors = [*map(self._hidden(order, original).removed_from, lines)]
+                hidden = self._hidden_values(order, original)
+                errors = [hidden.removed_from(line) for line in lines]
                 if order.role is AppRole.COPY and (mounts := app_requests.left_out(order, original)):
                     errors.append(f"a copy runs without the mounts at {', '.join(mounts)}")
                 return app_outcomes.failure(order, part.node_name, end, errors)
         return app_outcomes.failure(order, part.node_name, end)
 
-    async def _log(self, order: AppOrder, part: JobPart) -> Sequence[LogLine]:
+    async def _read_log(self, order: AppOrder, part: JobPart) -> Sequence[LogLine]:
+        """The last lines of the job's log, or none if it cannot be read."""
         with suppress(UnavailableError, NotReadyError, NotFoundError, RejectedError):
             return await self._driver(order).output(part, 4 * ERROR_LINES)
         return ()

@@ -1,7 +1,11 @@
-"""Takes each stored stack transfer to its end. `planner/sets/steps.py` decides.
+"""Carries out the stored backups, restores and drills of stacks, with one task for each.
 
-Every turn starts from the store, so a new leader just continues. Jobs stay until the clean-up, so that their names are
-taken if a former leader's request arrives late. `sweeps.py` removes what such a request creates afterwards.
+A task repeats one cycle: observe the jobs of the running steps, let `planner/sets/steps.py` decide, and store the
+next state. Only when the stored state needs no change does it act, by creating the jobs that are missing. So the
+store is always ahead of the cluster, and a new leader just continues.
+
+A former leader's request to create a job may reach Docker late. Finished jobs therefore stay until the clean-up, so
+that their names are taken. `sweeps.py` removes what such a request creates afterwards.
 """
 
 import asyncio
@@ -33,151 +37,201 @@ from skep.ports import Clock
 from skep.system.logs import log
 
 _Work = JobWork[StoredStackTransfer]
+"""This server's memory of one transfer: when it last made progress, and which jobs were refused or may appear late."""
 
 
 class StackTransferDriver:
-    """A transfer has a task until its clean-up is done."""
+    """Runs a task for each stack transfer, from the moment it is stored until its clean-up is done."""
 
     def __init__(
         self,
-        planning: StackPlans,
-        apps: AppJobs,
+        planner: StackPlans,
+        app_jobs: AppJobs,
         scratch: Scratch,
         event_log: EventLog,
         clock: Clock,
         supervisor: Supervisor,
     ) -> None:
-        self._plans = planning
-        self._apps = apps
+        self._planner = planner
+        self._app_jobs = app_jobs
         self._scratch = scratch
         self._event_log = event_log
         self._clock = clock
-        self._records = planning.records
-        self._volumes = planning.volumes
-        self._jobs = planning.jobs
-        self._places = planning.places
+        self._records = planner.records
+        self._volume_transfers = planner.volumes
+        self._restic_jobs = planner.jobs
+        self._places = planner.places
         self._tasks = KeyedTasks(supervisor, "stack transfers", self._step, self._after_error)
         self._is_shared = False
-        self._records.listeners.append(lambda stack: self._attend())
-        self._volumes.records.listeners.append(self._wake_owner)
+        self._records.listeners.append(lambda stack: self._start_tasks())
+        self._volume_transfers.records.listeners.append(self._wake_transfers_of)
 
     async def begin(self, *, is_restored: bool, is_shared: bool) -> None:
-        """As for the transfers of volumes, a restored store resumes nothing."""
+        """Prepare this server's time as the leader. Call this before `run`.
+
+        is_restored: skep's store comes from a backup. Its active transfers then fail instead of resuming, because they
+            may have gone on since, and a repeated restore would overwrite newer data.
+        is_shared: other servers use the store too, so a former leader may still have requests under way.
+        """
         self._is_shared = is_shared
+        if not is_restored:
+            return
         why = "skep's state was restored from a backup that was taken during this transfer"
-        for stored in self._records.unfinished() if is_restored else ():
+        for stored in self._records.unfinished():
             if stored.transfer.is_active:
                 await self._abandon(stored.transfer, why)
 
     async def _abandon(self, transfer: StackTransfer, why: str) -> None:
+        """Fail a transfer at once, without trying to undo anything. Only its clean-up still runs."""
         ended = partial(steps.abandoned, error=why, now_s=self._clock.wall_s())
         await self._report(transfer, await self._records.change_transfer(transfer, ended))
 
     async def run(self) -> None:
-        self._attend()
+        """Resume the stored transfers. Later ones get their tasks when they are stored."""
+        self._start_tasks()
 
-    def _attend(self) -> None:
-        """Give each transfer a task, and wake it if its state has changed."""
+    def _start_tasks(self) -> None:
+        """Give each unfinished transfer a task, and wake the task if the stored state has changed."""
         for stored in self._records.unfinished():
-            if (work := self._tasks.get(_key(stored))) is None:
+            key = _task_key(stored)
+            work = self._tasks.get(key)
+            if work is None:
                 work = JobWork(stored, self._clock)
-                work.doubt(*(job_name(stored, step) for step in graphs.writers(stored) if self._is_shared))
-                self._tasks.start(_key(stored), work)
+                if self._is_shared:
+                    # A former leader may have just asked for a copy on a real volume. `_clean` waits for that request.
+                    work.doubt(*(job_name(stored, step) for step in graphs.writers(stored)))
+                self._tasks.start(key, work)
             elif work.stored != stored:
-                self._tasks.wake(_key(stored))
+                self._tasks.wake(key)
 
-    def _wake_owner(self, cluster: str, volume: str) -> None:
+    def _wake_transfers_of(self, cluster: str, volume: str) -> None:
+        """Wake the stack transfers that include this volume, since their volume transfer may have advanced."""
         for stored in self._records.unfinished():
             if stored.transfer.cluster == cluster and volume in stored.items_by_volume:
-                self._tasks.wake(_key(stored))
+                self._tasks.wake(_task_key(stored))
 
     # --- The task of a transfer
 
     async def _step(self, work: _Work) -> float | None:
+        """Run one cycle from the stored state. Returns the pause before the next, or None if nothing is left to do."""
         stored = self._records.document(work.stored.transfer.stack).named(work.stored.transfer.id)
         if stored is None or not stored.is_unfinished:
             return None
-        work.begin_turn(stored, (stored.transfer.state, stored.steps, stored.basis))
+        stage = (stored.transfer.state, stored.steps, stored.basis)  # a change of these counts as progress
+        work.begin_turn(stored, stage)
         async with asyncio.timeout(STALL_S):
-            await (self._turn if stored.transfer.is_active else self._clean_later)(stored, work)
+            if stored.transfer.is_active:
+                await self._reconcile(stored, work)
+            else:
+                await self._clean_after_end(stored, work)
         return work.pause_s()
 
     async def _after_error(self, work: _Work, error: str) -> float:
+        """Decide on a cycle that has raised an error, so that the transfer fails if this lasts. Returns the pause."""
         if work.stored.transfer.is_active:
             await self._decide(work.stored, work, StackTransferFacts(error=error))
         return work.pause_s(has_failed=True)
 
-    async def _turn(self, stored: StoredStackTransfer, work: _Work) -> None:
+    async def _reconcile(self, stored: StoredStackTransfer, work: _Work) -> None:
+        """Observe an active transfer once. Then either store its next state, or act on the present one."""
         transfer = stored.transfer
         if transfer.cluster not in await self._places.clusters.names():
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
+        # The store may be older than the cluster. Correct it from the nodes' labels before anything writes a volume.
         await self._places.marks.recall(transfer.cluster)
         facts = await self._observe(stored, work)
         wait = await self._decide(stored, work, facts)
+        if wait is None:
+            return  # the state has changed, and the next cycle starts from the new one
         if wait is steps.REPLAN and facts.observed:
             await self._replan(stored, facts.observed)
-        elif wait:
+        else:
             await self._act(stored, work, facts)
 
     async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
-        """A stop or a removal is repeated until it shows its result, so these count as observations."""
+        """Collect the states of the running steps' jobs, and read the stack if the decision depends on it.
+
+        Stops and removals happen here too: they are repeated until they show their result, which is the observation.
+        """
         transfer = stored.transfer
         if transfer.step is StackStep.ABORT:
             await self._abort(stored)
             return StackTransferFacts()
         if transfer.step is StackStep.CLEAN:
-            return StackTransferFacts() if stored.is_rebuild else await self._clean(stored, work)
-        jobs = {
-            step.number: work.refused.get(job_name(stored, step)) or await self._job(stored, step)
-            for step in stored.running
-        }
+            if stored.is_rebuild:
+                return StackTransferFacts()  # its services wait for it, so it ends first and cleans up afterwards
+            return await self._clean(stored, work)
+        jobs: dict[int, JobState | None] = {}
+        for step in stored.running:
+            refusal = work.refused.get(job_name(stored, step))
+            jobs[step.number] = refusal or await self._observe_job(stored, step)
         work.note_bytes(jobs[step.number] for step in stored.running if step.kind in RESTIC_STEPS)
-        facts = StackTransferFacts(jobs=jobs, is_removed=await self._plans.document(transfer.stack) is None)
-        if facts.is_removed or not steps.needs_observation(stored, self._completed(stored, work, facts)):
+        is_stack_removed = await self._planner.document(transfer.stack) is None
+        facts = StackTransferFacts(jobs=jobs, is_stack_removed=is_stack_removed)
+        if is_stack_removed or not steps.needs_observation(stored, self._with_current_facts(stored, work, facts)):
             return facts
-        return replace(facts, observed=await self._plans.observe(await self._plans.stack(transfer.stack)))
+        stack = await self._planner.stack(transfer.stack)
+        return replace(facts, observed=await self._planner.observe(stack))
 
-    async def _job(self, stored: StoredStackTransfer, step: StoredStep) -> JobState | None:
+    async def _observe_job(self, stored: StoredStackTransfer, step: StoredStep) -> JobState | None:
+        """The state of a step's job. None if the job does not exist, or if this kind of step has none."""
         if step.kind is StackStep.FINISH:
-            return JobState(await self._apps.finish(app_order(stored, step)))
+            return JobState(await self._app_jobs.finish(app_order(stored, step)))
         if step.kind in APP_STEPS:
-            return await self._apps.observe(app_order(stored, step))
-        return await self._jobs.watch(self._order(stored, step)) if step.kind in RESTIC_STEPS else None
+            return await self._app_jobs.observe(app_order(stored, step))
+        if step.kind in RESTIC_STEPS:
+            return await self._restic_jobs.watch(self._restic_order(stored, step))
+        return None
 
-    def _order(self, stored: StoredStackTransfer, step: StoredStep) -> Order:
+    def _restic_order(self, stored: StoredStackTransfer, step: StoredStep) -> Order:
         return graphs.restic_order(stored, step, self._scratch.labels(stored.owner))
 
-    def _completed(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> StackTransferFacts:
+    def _with_current_facts(
+        self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts
+    ) -> StackTransferFacts:
+        """Add the facts that are in memory: the time, and the other transfers.
+
+        This does not await, so they are still true when `_decide` stores its decision.
+        """
         return replace(
             facts,
             now_s=self._clock.wall_s(),
             idle_s=work.idle_s,
-            inner=self._volumes.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
-            others=[other for other in self._records.unfinished() if other.owner != stored.owner],
-            is_pruning=self._jobs.is_pruning(stored.transfer.repository),
-            of_volumes=self._volumes.records.unfinished(),
+            inner=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
+            other_stack_transfers=[other for other in self._records.unfinished() if other.owner != stored.owner],
+            is_pruning=self._restic_jobs.is_pruning(stored.transfer.repository),
+            all_volume_transfers=self._volume_transfers.records.unfinished(),
         )
 
     async def _decide(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> Wait | None:
-        """Store the next state. If there is none yet, the present one is to be carried out."""
+        """Let the planner decide, and store the next state.
+
+        Returns what the transfer waits for if its state stays, and None if the state has changed.
+        """
         waits: list[Wait] = []
 
-        def advanced(now: StoredStackTransfer) -> StoredStackTransfer:
-            completed = self._completed(now, work, facts)
-            turn = steps.advance(now, completed) if now == stored else now
-            self._records.show(_progress(now, turn, completed) if isinstance(turn, Wait) else turn.transfer)
-            if isinstance(turn, Wait):
-                waits.append(turn)
-                return now
-            return turn
+        def advanced(current: StoredStackTransfer) -> StoredStackTransfer:
+            all_facts = self._with_current_facts(current, work, facts)
+            # If the state has changed during the observation, as by a cancellation, the facts do not describe it.
+            decision = steps.advance(current, all_facts) if current == stored else current
+            if isinstance(decision, Wait):
+                self._records.show(_with_progress(current, decision, all_facts))
+                waits.append(decision)
+                return current
+            self._records.show(decision.transfer)
+            return decision
 
-        await self._report(stored.transfer, await self._records.change_transfer(stored.transfer, advanced))
-        if waits and waits[0].limit_s == math.inf:
-            work.note_progress()
-        return waits[0] if waits else None
+        after = await self._records.change_transfer(stored.transfer, advanced)
+        await self._report(stored.transfer, after)
+        if not waits:
+            return None
+        if waits[0].limit_s == math.inf:
+            work.note_progress()  # a wait without a limit must not use up the time of a later wait that has one
+        return waits[0]
 
     async def _report(self, before: StackTransfer, after: StoredStackTransfer | None) -> None:
+        """Announce a transfer's end as an event, or log that it has reached another step."""
         if after and not after.transfer.is_active:
             await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
             self._places.clusters.announce(before.cluster)  # a deploy or a group may have waited
@@ -185,75 +239,105 @@ class StackTransferDriver:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
 
     async def _replan(self, stored: StoredStackTransfer, observed: StackObservation) -> None:
-        async def store(new: StoredStackTransfer) -> None:
-            await self._records.change_transfer(stored.transfer, lambda now: new if now == stored else now)
+        """Plan a queued backup again, because its stack has changed. It passes the same checks, or else fails."""
+
+        async def store_unless_changed(new: StoredStackTransfer) -> None:
+            await self._records.change_transfer(stored.transfer, lambda current: new if current == stored else current)
 
         try:
-            planned, plan = await self._plans.prepare(stored, observed)
+            planned, plan = await self._planner.prepare(stored, observed)
             require_consent(planned, plan)
-            async with self._volumes.reserving(reservation_of(planned.transfer)):
-                await store(planned)
+            async with self._volume_transfers.reserving(reservation_of(planned.transfer)):
+                await store_unless_changed(planned)
         except RefusedError as error:
-            await store(steps.failed(stored, "; ".join(str(error).splitlines())))
+            await store_unless_changed(steps.failed(stored, "; ".join(str(error).splitlines())))
 
     async def _act(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> None:
-        for step in (step for step in stored.running if facts.jobs.get(step.number) is None):
+        """Create the job of each running step that has none. The next cycle sees a rejection as the job's failure."""
+        for step in stored.running:
+            if facts.jobs.get(step.number) is not None:
+                continue
             with work.creating(job_name(stored, step)):
                 if step.kind in APP_STEPS:
-                    await self._apps.create(app_order(stored, step))
+                    await self._app_jobs.create(app_order(stored, step))
                 elif step.kind in RESTIC_STEPS:
-                    await self._jobs.create(self._order(stored, step))
+                    await self._restic_jobs.create(self._restic_order(stored, step))
                 elif step.kind is StackStep.VOLUMES:
-                    await self._hand_over(stored, step, work)
+                    await self._drive_volume_transfer(stored, step, work)
 
-    async def _hand_over(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:
+    async def _drive_volume_transfer(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:
+        """Start the transfer that saves or fills the real volumes, and tell it when the loads in place are complete.
+
+        The step has no job of its own, so this runs in each cycle until that transfer has ended.
+        """
         assert stored.volumes is not None
-        own = stored.transfer.cluster, stored.transfer.stack, stored.owner
+        cluster = stored.transfer.cluster
+        stack = stored.transfer.stack
         try:
-            inner = self._volumes.find(*own) or await self._volumes.start(stored.volumes)
+            volume_transfer = self._volume_transfers.find(cluster, stack, stored.owner)
+            if volume_transfer is None:
+                volume_transfer = await self._volume_transfers.start(stored.volumes)
         except RefusedError as error:
             work.refused[job_name(stored, step)] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
             return
-        if inner.may_load and steps.is_loaded(stored):
-            await self._volumes.loaded(*own)
+        if volume_transfer.may_load and steps.is_loaded(stored):
+            await self._volume_transfers.loaded(cluster, stack, stored.owner)
 
-    # --- The way back, and the clean-up
+    # --- Rolling back, and cleaning up
 
     async def _abort(self, stored: StoredStackTransfer) -> None:
+        """After a failure or cancellation, have the volume transfer roll back, and stop the copies on real volumes."""
         transfer = stored.transfer
-        with suppress(RefusedError):
-            await self._volumes.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
+        with suppress(RefusedError):  # too late to roll the restore back; the planner then waits for its end
+            await self._volume_transfers.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
         for step in graphs.writers(stored):
-            await self._apps.stop(app_order(stored, step))
+            await self._app_jobs.stop(app_order(stored, step))
 
     async def _clean(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
-        """A copy on a real volume stays until it has certainly ended, and no late request can create it again."""
-        for order in (app_order(stored, step) for step in graphs.writers(stored)):
-            if not await self._apps.stop(order) or work.is_doubted(order.name):
-                return StackTransferFacts(is_held=True)
+        """Take the next step in removing the transfer's jobs, networks and scratch volumes.
+
+        Nothing is removed while a copy might still write a real volume. Its service shows whether it has ended, and
+        keeps its name taken, so that no late request can start it again.
+        """
+        for step in graphs.writers(stored):
+            order = app_order(stored, step)
+            has_ended = await self._app_jobs.stop(order)
+            may_be_created_late = work.is_doubted(order.name)
+            if not has_ended or may_be_created_late:
+                return StackTransferFacts(copy_may_write=True)
         leftovers = await self._scratch.remove(stored.transfer.cluster, stored.owner, graphs.scratch_volumes(stored))
-        for step in stored.steps if leftovers is not None else ():  # this drops their progress from memory
-            if step.kind in APP_STEPS:
-                await self._apps.remove(app_order(stored, step))
-            elif step.kind in RESTIC_STEPS:
-                await self._jobs.remove(self._order(stored, step))
+        if leftovers is not None:
+            await self._forget_jobs(stored)
         return StackTransferFacts(leftovers=leftovers)
 
-    async def _clean_later(self, stored: StoredStackTransfer, work: _Work) -> None:
+    async def _forget_jobs(self, stored: StoredStackTransfer) -> None:
+        """Remove each step's job by its name. After `Scratch.remove`, this mainly drops its progress from memory."""
+        for step in stored.steps:
+            if step.kind in APP_STEPS:
+                await self._app_jobs.remove(app_order(stored, step))
+            elif step.kind in RESTIC_STEPS:
+                await self._restic_jobs.remove(self._restic_order(stored, step))
+
+    async def _clean_after_end(self, stored: StoredStackTransfer, work: _Work) -> None:
+        """Continue the clean-up of a transfer that has ended before it. Once that is done, drop the stored steps."""
         has_cluster = stored.transfer.cluster in await self._places.clusters.names()
-        with suppress(UnavailableError, NotReadyError):
-            if (leftovers := (await self._clean(stored, work)).leftovers if has_cluster else "") is not None:
+        with suppress(UnavailableError, NotReadyError):  # the next cycle tries again
+            leftovers = (await self._clean(stored, work)).leftovers if has_cluster else ""
+            if leftovers is not None:
                 await self._records.change_transfer(stored.transfer, partial(steps.cleaned, leftovers=leftovers))
 
 
-def _key(stored: StoredStackTransfer) -> str:
+def _task_key(stored: StoredStackTransfer) -> str:
     return f"{stored.transfer.stack} {stored.transfer.id}"
 
 
-def _progress(stored: StoredStackTransfer, wait: Wait, facts: StackTransferFacts) -> StackTransfer:
+def _with_progress(stored: StoredStackTransfer, wait: Wait, facts: StackTransferFacts) -> StackTransfer:
+    """The transfer as users see it while it waits: with the reason, and the bytes of all that runs for it."""
     counts = [(job.done_bytes, job.total_bytes) for job in facts.jobs.values() if job]
-    counts += [(facts.inner.transfer.bytes_done, facts.inner.transfer.bytes_total)] if facts.inner else []
-    is_known = all(total or not done for done, total in counts)
+    if facts.inner:
+        counts.append((facts.inner.transfer.bytes_done, facts.inner.transfer.bytes_total))
+    # A dump counts bytes without knowing its total. The sum of the other totals would then be too small.
+    is_total_known = all(total or not done for done, total in counts)
     done = sum(done for done, _ in counts)
-    total = sum(total for _, total in counts) if is_known else 0
+    total = sum(total for _, total in counts) if is_total_known else 0
     return replace(stored.transfer, message=wait.why or stored.transfer.message, bytes_done=done, bytes_total=total)

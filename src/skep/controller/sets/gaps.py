@@ -1,4 +1,7 @@
-"""Collects the contents of a running Swarm, from which `planner/sets/gaps.py` lists what will not come back."""
+"""Finds the gaps of a running cluster: the things that would not come back after the loss of all its hosts.
+
+An example is a volume without a backup. This module collects the cluster's contents, and `planner/sets/gaps.py` judges.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -19,7 +22,11 @@ from skep.store.documents import spec_of
 
 @dataclass(frozen=True, slots=True)
 class Gaps:
-    """This calls no engine. `last_backups` gives those of a cluster by volume. `has_folder`: skep is installed."""
+    """Lists a cluster's gaps from stored specs and from what the caller has observed. It calls no engine.
+
+    last_backups: gives the last good backup of each volume of a cluster.
+    has_folder: skep was installed from a folder. A rebuild deploys only the stacks of that folder.
+    """
 
     catalog: SpecCatalog
     topology: Topology
@@ -28,29 +35,32 @@ class Gaps:
     has_folder: bool
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
-        holdings = await self._declared(cluster)
-        bare = {service.name for service in data.services if "@" not in image_of(service.spec)}
-        holdings = replace(
-            holdings,
+        """All gaps of a Swarm, the worst kinds first."""
+        contents = await self._declared(cluster)
+        # A deploy adds the digest if a registry has the image. So an image without one may exist only on the nodes.
+        without_digest = {service.name for service in data.services if "@" not in image_of(service.spec)}
+        contents = replace(
+            contents,
             addresses={address for node in data.nodes for address in (node.addr, node.hostname)},
-            local_images={workload.image for workload in holdings.workloads if workload.name in bare},
+            local_images={workload.image for workload in contents.workloads if workload.name in without_digest},
             backed_up=self.last_backups(cluster),
             pins=data.pins,
         )
-        return gaps(holdings)
+        return gaps(contents)
 
     async def of_mounts(self, cluster: str, pins: Mapping[str, Pin]) -> tuple[Gap, ...]:
-        """Only the data that services mount."""
-        holdings = replace(await self._declared(cluster), backed_up=self.last_backups(cluster), pins=pins)
-        return tuple(gap for gap in gaps(holdings) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
+        """Only the gaps among the volumes and host paths that services mount."""
+        contents = replace(await self._declared(cluster), backed_up=self.last_backups(cluster), pins=pins)
+        return tuple(gap for gap in gaps(contents) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
 
     async def _declared(self, cluster: str) -> Holdings:
+        """The cluster's stacks and workloads, as the store declares them."""
         documents = [document for document in await self.catalog.list() if not document.fault]
-        here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
+        keys_here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
         stacks = []
         workloads: list[WorkloadSpec] = []
         foreign = []
-        for document in (document for document in documents if document.key in here and not document.removed):
+        for document in (document for document in documents if document.key in keys_here and not document.removed):
             spec = spec_of(document.spec)
             if isinstance(spec, StackSpec):
                 stacks.append(spec)
@@ -58,7 +68,7 @@ class Gaps:
             elif isinstance(spec, WorkloadSpec) and not document.owner:
                 workloads.append(spec)
             else:
-                continue
+                continue  # a group, or a workload that its stack has added already
             if self.has_folder and document.delivery is None:
                 foreign.append(document.key)
         return Holdings(stacks, workloads, self.repositories.values(), foreign=foreign)

@@ -1,4 +1,8 @@
-"""Looks at a stack, its sets and its nodes' disks, to plan a stack transfer. `planner/sets/plans.py` decides."""
+"""Plans a stack's backup, restore or drill: reads the stack, lists its sets, and measures the nodes' disks.
+
+`planner/sets/plans.py` draws the conclusions. Nothing is stored here, and the jobs only read, so a dry run and a real
+start use the same code. A set is one backup of a stack, and each of its parts is a volume's files or a dump.
+"""
 
 import asyncio
 from dataclasses import dataclass, replace
@@ -26,11 +30,19 @@ from skep.planner.volumes.sites import site_of
 from skep.store.documents import SpecDocument
 
 Planned = tuple[StoredStackTransfer, StackTransferPlanView]
+"""A transfer with its parts and steps, ready to be stored, and its plan for users."""
 
 
 @dataclass(frozen=True, slots=True)
 class StackPlans:
-    """A backup takes the stack as it runs. The others take it as `declared`: its services may wait for data."""
+    """Plans or refuses stack transfers. The rest of the package also reaches its shared services through these fields.
+
+    records: the stored stack transfers.
+    places: reads a cluster, and where its volumes are.
+    policies: gives each stack's backup policy, and the volumes that belong to its sets.
+    volumes: plans and starts the volume transfer, which stops the services and saves or fills the real volumes.
+    jobs: runs restic.
+    """
 
     records: StackTransferRecords
     places: Places
@@ -41,12 +53,16 @@ class StackPlans:
     # --- Stacks
 
     async def document(self, name: str) -> SpecDocument | None:
-        """None if the stack is removed."""
+        """The stack's stored spec, or None if the stack is unknown or removed."""
         document = await self.places.catalog.get(Key(Kind.STACK, name))
         return document if document and not document.removed else None
 
     async def stack(self, name: str, *, declared: bool = False) -> CoveredStack:
-        """This calls no engine."""
+        """Find a stack's backup policy, services and volumes. Raises NotFoundError or RefusedError. Calls no engine.
+
+        A backup takes the stack as it runs. A restore or drill takes it as `declared` in its file, because its services
+        may wait for their data and not exist yet.
+        """
         if (document := await self.document(name)) is None:
             names = (other.key.name for other in await self.places.catalog.list(Kind.STACK) if not other.removed)
             raise NotFoundError(f"there is no stack {name}{did_you_mean(name, names) or '. Deploy it first'}")
@@ -55,6 +71,7 @@ class StackPlans:
         raise RefusedError(document.fault or f"stack {name} has no cluster yet")
 
     async def observe(self, stack: CoveredStack) -> StackObservation:
+        """Read the present state of the stack's services, and of the Swarm. Raises RefusedError on a plain Engine."""
         if self.places.is_plain(stack.cluster):
             raise RefusedError(
                 f"stack {stack.name} runs on a plain Engine, and sets need a Swarm. Use `skep volume backup` there"
@@ -67,70 +84,82 @@ class StackPlans:
         }
         document = await self.document(stack.name)
         data = await self.places.read(stack.cluster, [member.volume for member in stack.members])
-        return StackObservation(stack, data, revision, bool(document and _is_deploying(document, revision)), stopped)
+        is_deploying = document is not None and _is_deploying(document, revision)
+        return StackObservation(stack, data, revision, is_deploying, stopped)
 
     async def listing(self, observed: StackObservation, repository: str) -> Listing | JobFailure:
-        """The job runs beside the volumes if it can, because a folder repository may be only there."""
-        homes = (site_of(observed.data, member.volume).node for member in observed.stack.members)
-        node = next((home.id for home in homes if home and not closed_why(home)), "")
-        return await self.jobs.listing(observed.stack.cluster, node, repository, ListSets(observed.stack.name))
+        """List the stack's sets in a repository, with a restic job.
+
+        The job runs on a node of the volumes if one takes jobs, because a folder repository may be only there.
+        """
+        nodes = (site_of(observed.data, member.volume).node for member in observed.stack.members)
+        node_id = next((node.id for node in nodes if node and not closed_why(node)), "")
+        return await self.jobs.listing(observed.stack.cluster, node_id, repository, ListSets(observed.stack.name))
 
     # --- Plans
 
     async def prepare(
-        self, stored: StoredStackTransfer, observed: StackObservation, known: BackupSet | None = None
+        self, stored: StoredStackTransfer, observed: StackObservation, known_set: BackupSet | None = None
     ) -> Planned:
-        """Give a transfer its parts and steps. Raises RefusedError with a line for each refusal."""
+        """Give a transfer its parts and steps. Raises RefusedError with a line for each refusal.
+
+        A restore or drill reads `known_set`, or else the set that its request selects.
+        """
         request = stored.request
         assert request is not None
         if request.kind is BACKUP:
-            return await self._backup(stored, observed)
-        backup, warnings = (known, []) if known else await self._choose(request, stored.transfer.repository, observed)
+            return await self._plan_backup(stored, observed)
+        backup = known_set
+        warnings: list[str] = []
+        if backup is None:
+            backup, warnings = await self._choose_set(request, stored.transfer.repository, observed)
         if request.kind is DRILL:
-            return await self._drill(request, stored, observed, backup)
-        return await self._restore(request, stored, observed, backup, warnings)
+            return await self._plan_drill(request, stored, observed, backup)
+        return await self._plan_restore(request, stored, observed, backup, warnings)
 
-    async def _backup(self, stored: StoredStackTransfer, observed: StackObservation) -> Planned:
+    async def _plan_backup(self, stored: StoredStackTransfer, observed: StackObservation) -> Planned:
+        """Plan a backup. A dump is written to its database's disk, so a lack of space there needs `force`."""
         stack = observed.stack
+        # A rebuilt site is paused, since it may be a rehearsal. It must not write to the real site's repository.
         if refusal := self.jobs.pause.refusal():
             raise RefusedError(refusal)
-        inner = await self.volumes.plan(plans.cargo_request(stored, stack, plans.backup_cargo(observed)))
-        dumps = [item for item in inner.items if item.is_dump]
+        volumes_plan = await self.volumes.plan(plans.volumes_request(stored, stack, plans.items_to_back_up(observed)))
+        dumps = [item for item in volumes_plan.items if item.is_dump]
         spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, item.home_id, item.volume) for item in dumps))
         measured = list(zip(dumps, spaces, strict=True))
-        sizes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
-        stored = replace(plans.with_cargo(stored, stack, inner.items), volume_bytes=sizes, basis=observed.basis)
-        free = {item.home_id: plans.free_bytes(space) for item, space in measured}
-        shortages, notes = plans.check_space(
-            stored, plans.dump_bytes(stored, self.records.document(stack.name).last_good), free
-        )
-        losses = [f"the dump may fill its database's disk: {shortage}" for shortage in shortages]
-        return stored, plans.plan_view(stored, inner.view, [*plans.backup_notes(observed), *notes], losses)
+        volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
+        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items)
+        stored = replace(stored, volume_bytes=volume_bytes, basis=observed.fingerprint)
 
-    async def _choose(
+        free_by_node = {item.home_id: plans.free_bytes(space) for item, space in measured}
+        dump_bytes = plans.dump_bytes(stored, self.records.document(stack.name).last_good)
+        shortages, notes = plans.check_space(stored, dump_bytes, free_by_node)
+        losses = [f"the dump may fill its database's disk: {shortage}" for shortage in shortages]
+        return stored, plans.plan_view(stored, volumes_plan.view, [*plans.backup_notes(observed), *notes], losses)
+
+    async def _choose_set(
         self, request: StackTransferRequest, repository: str, observed: StackObservation
     ) -> tuple[BackupSet, list[str]]:
-        """The set to read, and warnings about those that it passes over."""
+        """Choose the set that a restore or drill reads. Also returns warnings about sets that a user may prefer."""
         stack = observed.stack
-        last = self.records.document(request.stack).last_good
-        if isinstance(found := await self.listing(observed, repository), JobFailure):
-            kinds = {
-                Cause.UNREACHABLE: UnavailableError,
-                Cause.OTHER: UnavailableError,
-                Cause.NO_REPOSITORY: NotFoundError,
-            }
-            raise kinds.get(found.cause, RefusedError)(f"cannot read repository {repository}: {found.message}")
-        backup = choice.chosen_set(found, stack.cluster, stack.name, repository, at_s=request.at_s, id=request.set_id)
-        if request.kind is DRILL and not (request.set_id or request.at_s):
-            plans.require_newest(found, backup, last if last and last.repository == repository else None)
+        last_good = self.records.document(request.stack).last_good
+        listing = await self.listing(observed, repository)
+        if isinstance(listing, JobFailure):
+            raise _listing_error(repository, listing)
+        backup = choice.chosen_set(listing, stack.cluster, stack.name, repository, at_s=request.at_s, id=request.set_id)
+        went_here = last_good is not None and last_good.repository == repository
+        wants_newest = not (request.set_id or request.at_s)
+        if request.kind is DRILL and wants_newest:
+            plans.require_newest(listing, backup, last_good if went_here else None)
         if request.kind is DRILL or request.set_id:
             return backup, []
-        warnings = choice.passed_over(found, backup, request.at_s)
-        if last and last.repository != repository and last.set_s > backup.time_s and not request.at_s:
-            warnings.append(f"repository {last.repository} has a newer set. To take it, add --from {last.repository}")
+        warnings = choice.passed_over(listing, backup, request.at_s)
+        if wants_newest and last_good and not went_here and last_good.set_s > backup.time_s:
+            other = last_good.repository
+            warnings.append(f"repository {other} has a newer set. To take it, add --from {other}")
         return backup, warnings
 
-    async def _restore(
+    async def _plan_restore(
         self,
         request: StackTransferRequest,
         stored: StoredStackTransfer,
@@ -138,48 +167,73 @@ class StackPlans:
         backup: BackupSet,
         warnings: list[str],
     ) -> Planned:
+        """Plan a restore of `backup`: a user's, or one with which a rebuild fills the volumes of a new Swarm."""
         stack = observed.stack
-        if not request.fill:
+        is_rebuild = bool(request.fill)
+        if not is_rebuild:
             warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(observed, backup)]
-        if not (request.fill or observed.revision) and self.jobs.pause.is_on:  # the rebuild will start these images
-            recorded = recorded_images([backup], [*stack.services.values()]).items()
-            images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
-            stored = replace(stored, request=replace(request, images=images))
+            if not observed.revision and self.jobs.pause.is_on:
+                # A user restores by hand on a rebuilt site, before any service exists. The rebuild will start the
+                # images that the set has recorded, so the dumps must be loaded with these too.
+                recorded = recorded_images([backup], [*stack.services.values()]).items()
+                images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
+                stored = replace(stored, request=replace(request, images=images))
         stored = plans.with_set(stored, backup, warnings)
-        volumes = plans.cargo_request(stored, stack, plans.read_cargo(request, stack, backup))
-        inner = await self.volumes.plan(volumes)
-        if request.fill:
-            plans.require_missing(inner.items)
-        stored = plans.with_cargo(stored, stack, inner.items, backup)
-        refusals, notes = plans.check_space(stored, plans.scratch_bytes(stored), inner.free_bytes)
-        refusals = [f"{shortage}. Free some space there, or see `skep volume move`" for shortage in refusals]
-        if not volumes.no_save and any(item.must_save for item in inner.items):
-            refusals += filter(None, [self.jobs.pause.refusal("To replace the data with no way back, add --no-save")])
+        volumes_request = plans.volumes_request(stored, stack, plans.items_to_restore(request, stack, backup))
+        volumes_plan = await self.volumes.plan(volumes_request)
+        if is_rebuild:
+            plans.require_missing(volumes_plan.items)
+        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup)
+
+        shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
+        refusals = [f"{shortage}. Free some space there, or see `skep volume move`" for shortage in shortages]
+        # The snapshot of the overwritten data is a write to the repository, which a paused site must not make.
+        saves_old_data = not volumes_request.no_save and any(item.must_save for item in volumes_plan.items)
+        if saves_old_data and (
+            paused := self.jobs.pause.refusal("To replace the data with no way back, add --no-save")
+        ):
+            refusals.append(paused)
         if refusals:
             raise RefusedError("\n".join(refusals))
-        return stored, plans.plan_view(stored, inner.view, [*warnings, *plans.restore_notes(stored, stack), *notes])
+        notes = [*warnings, *plans.restore_notes(stored, stack), *space_notes]
+        return stored, plans.plan_view(stored, volumes_plan.view, notes)
 
-    async def _drill(
+    async def _plan_drill(
         self, request: StackTransferRequest, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet
     ) -> Planned:
+        """Plan a drill on the best nodes that are known to have room. It shares their disks with live data."""
         stack = observed.stack
-        free: dict[str, int | JobFailure] = {}
+        free_by_node: dict[str, int | JobFailure] = {}
         refusals: list[str] = []
         node_id = await self.places.find_node(request.node, stack.cluster) if request.node else ""
-        for cargo in plans.drill_places(observed, plans.read_cargo(request, stack, backup), node_id):
-            nodes = sorted({item.target_id for item in cargo}.difference(free))
-            absent = scratch_name(stored.owner, "disk")
-            spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, node, absent) for node in nodes))
-            free |= zip(nodes, map(plans.free_bytes, spaces), strict=True)
-            placed = plans.with_cargo(plans.with_set(stored, backup, ()), stack, cargo, backup)
-            shortages, notes = plans.check_space(placed, plans.scratch_bytes(placed), free)
-            if not shortages and not any(isinstance(free[item.target_id], JobFailure) for item in cargo):
-                changes = plans.image_notes(observed, backup)
-                return placed, plans.plan_view(placed, None, [*plans.drill_notes(placed, stack), *changes, *notes])
-            refusals += shortages or notes
+        no_volume = scratch_name(stored.owner, "disk")  # only the free space matters, so measure a name that is unused
+        for items in plans.drill_placements(observed, plans.items_to_restore(request, stack, backup), node_id):
+            unmeasured = sorted({item.target_id for item in items}.difference(free_by_node))
+            spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, node, no_volume) for node in unmeasured))
+            free_by_node |= zip(unmeasured, map(plans.free_bytes, spaces), strict=True)
+            placed = plans.with_parts_and_steps(plans.with_set(stored, backup, ()), stack, items, backup)
+            shortages, space_notes = plans.check_space(placed, plans.scratch_bytes(placed), free_by_node)
+            is_space_known = not any(isinstance(free_by_node[item.target_id], JobFailure) for item in items)
+            if is_space_known and not shortages:
+                image_notes = plans.image_notes(observed, backup)
+                notes = [*plans.drill_notes(placed, stack), *image_notes, *space_notes]
+                return placed, plans.plan_view(placed, None, notes)
+            refusals += shortages or space_notes
         raise RefusedError("\n".join(dict.fromkeys(refusals)))
 
 
+def _listing_error(repository: str, failure: JobFailure) -> Exception:
+    """The error for a repository that cannot be listed. Its class tells the caller whether a retry may help."""
+    message = f"cannot read repository {repository}: {failure.message}"
+    if failure.cause in (Cause.UNREACHABLE, Cause.OTHER):
+        return UnavailableError(message)
+    if failure.cause is Cause.NO_REPOSITORY:
+        return NotFoundError(message)
+    return RefusedError(message)
+
+
 def _is_deploying(stack: SpecDocument, revision: int) -> bool:
+    """Whether the newest deploy has reached a workload, and is still under way. `revision` is the workloads' newest."""
     deploy = current_deploy(stack)
-    return revision == stack.generation and not (deploy.succeeded or deploy.failed or stack.paused or stack.stopped)
+    is_over = deploy.succeeded or deploy.failed or stack.paused or stack.stopped
+    return revision == stack.generation and not is_over

@@ -1,6 +1,11 @@
-"""Removes the services, networks and scratch volumes of stack transfers. It finds them by their labels.
+"""Removes the temporary services, networks and scratch volumes of stack transfers.
 
-Only a node's own engine can remove a volume. On a node without an endpoint, a job empties it instead.
+Each of these is labelled with its *owner*, the unique ID of its transfer, and with the name of this controller. They
+are found by these labels. A volume must also have SCRATCH_PREFIX in its name, so that a wrong label never costs a
+user's data.
+
+Only a node's own engine can remove a volume. Where skep has no endpoint for that engine, a job on the node, an
+*emptier*, deletes the volume's files instead.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -23,51 +28,61 @@ from skep.planner.sets.app_requests import GRACE_S, chore_service
 from skep.ports import Clock, Engine
 
 REMOVAL_S = GRACE_S + 60.0
-"""After this time, a stack transfer leaves the rest to the sweep."""
+"""How long a transfer waits for its clean-up, which includes the stop of a copy. `sweeps.py` removes the rest."""
 
 EngineOf = Callable[[str, Node], Awaitable[Engine | None]]
 """The engine of a cluster's node, or None if it has no endpoint."""
 
-_Chosen = Callable[[str], bool]
-"""Whether the objects of the stack transfer with this ID are to go."""
+_OwnerFilter = Callable[[str], bool]
+"""Tells by an owner's ID whether its objects are to be removed."""
 
 _NODE_ERRORS = (UnavailableError, NotReadyError, RejectedError)
 
 
 class Scratch:
-    """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
+    """Cleans up after one stack transfer (`remove`), or after all that have ended (`sweep`). Both can be repeated.
+
+    UnavailableError and NotReadyError mean that the cluster cannot be seen now, and that the caller should try again.
+    """
 
     def __init__(self, jobs: Jobs, engine_of: EngineOf, image: HelperImage, clock: Clock) -> None:
         self._jobs = jobs
         self._engine_of = engine_of
         self._image = image
         self._clock = clock
-        self._since_s: dict[str, float] = {}
+        self._removal_began_s: dict[str, float] = {}
 
     def labels(self, owner: str) -> Mapping[str, str]:
         """The labels with which a scratch volume must be created."""
         return {OWNER_LABEL: owner, CONTROLLER_LABEL: self._jobs.controller}
 
     async def remove(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
-        """Remove all that a stack transfer has made. `volumes` are pairs of a node's ID and a name.
+        """Remove all that a stack transfer has made. Call this until it no longer returns None.
 
-        Returns None while that goes on, and then a warning about what is left, or "". It waits for no dead node.
+        The result is then a warning about what is left, or "" if all is gone. It waits for no dead node, and no longer
+        than REMOVAL_S. `volumes` has the node's ID and the name of each scratch volume that may exist.
         """
-        since_s = self._since_s.setdefault(owner, self._clock.monotonic_s())
-        warning = await self._remove(cluster, owner, volumes)
-        if warning is None and self._clock.monotonic_s() - since_s < REMOVAL_S:
-            return None
-        del self._since_s[owner]
-        return "its scratch volumes are still in use, and are removed later" if warning is None else warning
+        began_s = self._removal_began_s.setdefault(owner, self._clock.monotonic_s())
+        warning = await self._try_removal(cluster, owner, volumes)
+        if warning is None:
+            if self._clock.monotonic_s() - began_s < REMOVAL_S:
+                return None
+            warning = "its scratch volumes are still in use, and are removed later"
+        del self._removal_began_s[owner]
+        return warning
 
     async def sweep(self, cluster: str, is_active: Callable[[str], bool]) -> bool:
-        """Remove what belongs to no active stack transfer. Returns whether nothing can be left."""
+        """Remove the objects of all owners that are not active. Returns False if a later sweep may find more to do.
+
+        The volumes on a node without an endpoint cannot be listed, and do not count.
+        """
 
         def is_over(owner: str) -> bool:
             return not is_active(owner)
 
         nodes = await self._nodes(cluster)
-        are_gone = [await self._remove_jobs(cluster, is_over), await self._remove_emptiers(cluster, is_over, nodes)]
+        are_gone = [await self._remove_jobs(cluster, is_over)]
+        are_gone.append(await self._remove_emptiers(cluster, is_over, nodes))
         for node in nodes:
             try:
                 engine = await self._engine_of(cluster, node)
@@ -76,47 +91,55 @@ class Scratch:
                 are_gone.append(False)
         return all(are_gone)
 
-    async def _remove(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
-        if not await self._remove_jobs(cluster, owner.__eq__):
+    async def _try_removal(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
+        """Make one attempt for `remove`, with the same result. The jobs go first, because they hold the volumes."""
+        if not await self._remove_jobs(cluster, _only(owner)):
             return None
         nodes = await self._nodes(cluster)
         warnings = []
         for node in nodes:
-            if names := [name for id, name in volumes if id == node.id and name.startswith(SCRATCH_PREFIX)]:
+            names = [name for node_id, name in volumes if node_id == node.id and name.startswith(SCRATCH_PREFIX)]
+            if names:
                 warnings.append(await self._clear_node(cluster, owner, node, names))
-        if None in warnings:
+        if None in warnings:  # a node has not finished yet
             return None
-        await self._remove_emptiers(cluster, owner.__eq__, nodes)
+        await self._remove_emptiers(cluster, _only(owner), nodes)
         return "; ".join(filter(None, warnings))
 
     async def _nodes(self, cluster: str) -> Collection[Node]:
         async with self._jobs.manager(cluster) as manager:
             return await manager.nodes()
 
-    def _is_chosen(self, labels: Mapping[str, str], chosen: _Chosen) -> bool:
+    def _is_removable(self, labels: Mapping[str, str], should_go: _OwnerFilter) -> bool:
+        """Whether an object is of an owner that should go, and of this controller: another skep may share the Swarm."""
         is_own = OWNER_LABEL in labels and labels.get(CONTROLLER_LABEL) == self._jobs.controller
-        return is_own and chosen(labels[OWNER_LABEL])
+        return is_own and should_go(labels[OWNER_LABEL])
 
     # --- Services and networks
 
-    async def _services(self, cluster: str, chosen: _Chosen, *, emptiers: bool) -> list[Service]:
+    async def _services(self, cluster: str, should_go: _OwnerFilter, *, emptiers: bool) -> list[Service]:
+        """List the removable services: either the emptiers, or all others."""
         async with self._jobs.manager(cluster) as manager:
             listed = await manager.services({"label": [OWNER_LABEL]})
-        services = (service for service in listed if self._is_chosen(service.labels, chosen))
+        services = (service for service in listed if self._is_removable(service.labels, should_go))
         return [service for service in services if (service.labels.get(HELPER_LABEL) == "empty") == emptiers]
 
-    async def _remove_jobs(self, cluster: str, chosen: _Chosen) -> bool:
-        """The containers stop first: a node that still has a removed network refuses the next with the same subnet."""
-        services = await self._services(cluster, chosen, emptiers=False)
+    async def _remove_jobs(self, cluster: str, should_go: _OwnerFilter) -> bool:
+        """Stop the jobs, and then remove their services and networks. Returns whether all are gone.
+
+        The containers must stop first: a node that still has a removed network refuses the next with the same subnet.
+        """
+        services = await self._services(cluster, should_go, emptiers=False)
         drivers = [self._jobs.named(cluster, service.name) for service in services]
         with suppress(ConflictError, NotFoundError):
-            if is_stopping([part for driver in drivers for part in await driver.stop()]):
+            containers = [part for driver in drivers for part in await driver.stop()]
+            if is_stopping(containers):
                 return False
             for driver in drivers:
                 await driver.remove()
             async with self._jobs.manager(cluster) as manager:
                 for network in await manager.cluster_objects("network"):
-                    if self._is_chosen(network.labels, chosen):
+                    if self._is_removable(network.labels, should_go):
                         await manager.remove_network(network.id)
             return True
         return False
@@ -124,35 +147,42 @@ class Scratch:
     # --- Volumes
 
     async def _clear_node(self, cluster: str, owner: str, node: Node, volumes: Collection[str]) -> str | None:
+        """Remove or empty the owner's volumes on one node. Returns None while that goes on, then a warning or ""."""
         try:
+            # Ask as if the node were up, to learn whether it has an endpoint at all. If so, a sweep can finish later.
             engine = await self._engine_of(cluster, replace(node, state="ready"))
             if engine and node.state != "down":
-                return "" if await self._remove_volumes(engine, owner.__eq__) else None
+                are_gone = await self._remove_volumes(engine, _only(owner))
+                return "" if are_gone else None
         except _NODE_ERRORS as error:
             return f"the scratch volumes on node {node.name} are removed later: {error}"
         if engine:
             return f"the scratch volumes on node {node.name} are removed when it is back"
-        are_empty = [await self._empty(cluster, owner, node, volume) for volume in volumes]
-        if None in are_empty and not await self._jobs.closed_node(cluster, node.id):
-            return None
+        are_empty = [await self._empty_with_job(cluster, owner, node, volume) for volume in volumes]
+        is_emptying = None in are_empty
+        if is_emptying and not await self._jobs.closed_node(cluster, node.id):
+            return None  # the node takes tasks, so the emptiers are worth waiting for
         return (
             f"{'empty ' if all(are_empty) else ''}scratch volumes stay on node {node.name}, because skep has no "
             f"endpoint for its engine: set node_endpoint, or run `docker volume rm {' '.join(volumes)}` there"
         )
 
-    async def _remove_volumes(self, engine: Engine, chosen: _Chosen) -> bool:
-        """Swarm removes a job's container, which holds its volumes, a moment after its service."""
+    async def _remove_volumes(self, engine: Engine, should_go: _OwnerFilter) -> bool:
+        """Remove the scratch volumes that should go from one engine. Returns whether all are gone."""
         are_gone = True
         for volume in await engine.volumes({CONTROLLER_LABEL: self._jobs.controller}):
-            if volume.name.startswith(SCRATCH_PREFIX) and self._is_chosen(volume.labels, chosen):
+            if volume.name.startswith(SCRATCH_PREFIX) and self._is_removable(volume.labels, should_go):
                 try:
                     await engine.remove_volume(volume.name)
-                except ConflictError:
+                except ConflictError:  # Swarm removes a container, which holds its volumes, a moment after its service
                     are_gone = False
         return are_gone
 
-    async def _empty(self, cluster: str, owner: str, node: Node, volume: str) -> bool | None:
-        """Whether the job has succeeded, or None until its end. It waits for a node that is down."""
+    async def _empty_with_job(self, cluster: str, owner: str, node: Node, volume: str) -> bool | None:
+        """Create or observe the emptier of a volume. Returns whether the files are gone, or None until the job ends.
+
+        If the node is down, the job stays, and runs when the node is back.
+        """
         name = f"skep-empty-{sha256(f'{node.id}/{volume}'.encode()).hexdigest()[:16]}"
         driver = self._jobs.named(cluster, name)
         if (parts := await driver.observe()) is None:
@@ -161,16 +191,25 @@ class Scratch:
             labels = {**self._jobs.labels(name), **self.labels(owner)}
             await driver.create(Job(cluster, chore_service("empty", name, node.id, volume, image, labels)))
         end = parts[0].end if parts else None
-        return None if end is None else end == SUCCESS or is_missing_volume(end.message)
+        if end is None:
+            return None
+        return end == SUCCESS or is_missing_volume(end.message)
 
-    async def _remove_emptiers(self, cluster: str, chosen: _Chosen, nodes: Collection[Node]) -> bool:
+    async def _remove_emptiers(self, cluster: str, should_go: _OwnerFilter, nodes: Collection[Node]) -> bool:
+        """Remove the emptiers that have ended, or whose node has left the Swarm. Returns whether none remains."""
         are_gone = True
-        places = {f"node.id=={node.id}" for node in nodes}
-        for service in await self._services(cluster, chosen, emptiers=True):
+        node_constraints = {f"node.id=={node.id}" for node in nodes}
+        for service in await self._services(cluster, should_go, emptiers=True):
             driver = self._jobs.named(cluster, service.name)
-            has_left = places.isdisjoint(list_at(service.spec, "TaskTemplate", "Placement", "Constraints"))
-            if has_left or any(part.end for part in await driver.observe() or ()):
+            constraints = list_at(service.spec, "TaskTemplate", "Placement", "Constraints")
+            has_node_left = node_constraints.isdisjoint(constraints)
+            if has_node_left or any(part.end for part in await driver.observe() or ()):
                 await driver.remove()
             else:
                 are_gone = False
         return are_gone
+
+
+def _only(owner: str) -> _OwnerFilter:
+    """The filter for the objects of one transfer."""
+    return lambda other: other == owner

@@ -1,6 +1,7 @@
-"""Removes the jobs and scratch volumes that no stored transfer names.
+"""Removes, in the background, the jobs and scratch volumes that belong to no unfinished stack transfer.
 
-They come from a late request, from a store that has gone back in time, or from a node that was down at the clean-up.
+Such leftovers come from a request that reached Docker late, from a store that was restored from a backup, or from a
+node that was down at a transfer's own clean-up. `scratch.py` does the removal; this module decides when.
 """
 
 from contextlib import suppress
@@ -14,55 +15,68 @@ from skep.controller.sets.scratch import Scratch
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.ports import Clock
 
+# The limits of the pause after a sweep that has left something. It grows while a node stays down.
 PAUSE_MIN_S = 30.0
 PAUSE_MAX_S = 600.0
-"""The pause grows while a node stays down."""
 
 
 @dataclass(slots=True)
 class _Sweep:
-    """A late request may arrive up to the monotonic time `until_s`."""
+    """The pending sweep of one cluster. A late request may create more until the monotonic time `late_until_s`."""
 
     cluster: str
-    until_s: float = 0.0
+    late_until_s: float = 0.0
 
 
 class Sweeps:
-    """A Swarm with sets is swept at the start of a term and after each transfer, until it is seen clean."""
+    """Sweeps each Swarm that has sets when this server begins to lead, and after each stack transfer.
 
-    def __init__(self, planning: StackPlans, scratch: Scratch, clock: Clock, supervisor: Supervisor) -> None:
-        self._records = planning.records
-        self._places = planning.places
-        self._policies = planning.policies
+    A cluster's task ends once it has been seen clean at a time when no late request can arrive any more.
+    """
+
+    def __init__(self, planner: StackPlans, scratch: Scratch, clock: Clock, supervisor: Supervisor) -> None:
+        self._records = planner.records
+        self._places = planner.places
+        self._policies = planner.policies
         self._scratch = scratch
         self._clock = clock
         self._tasks = KeyedTasks(supervisor, "scratch volumes", self._step)
         self._records.listeners.append(self._after_change)
 
     async def run(self) -> None:
+        """Start a sweep of each cluster that has a stack with a policy, or with past transfers."""
         for stack in (await self._policies.stacks()).values():
             self._start(stack.cluster)
         for record in self._records.all():
             self._after_change(record.stack)
 
     def _after_change(self, stack: str) -> None:
+        """Start a sweep if the stack's newest transfer has ended."""
         record = self._records.of(stack)
         if record.transfers and not record.active:
             self._start(record.transfers[0].cluster)
 
     def _start(self, cluster: str) -> None:
+        """Start the cluster's task, or extend the one that runs."""
         sweep = self._tasks.get(cluster) or _Sweep(cluster)
-        sweep.until_s = self._clock.monotonic_s() + LATE_S
+        sweep.late_until_s = self._clock.monotonic_s() + LATE_S
         self._tasks.start(cluster, sweep)
 
     async def _step(self, sweep: _Sweep) -> float | None:
+        """Sweep once. Returns the pause before the next sweep, or None if no other is needed."""
         if sweep.cluster not in await self._places.clusters.names() or self._places.is_plain(sweep.cluster):
             return None
         began_s = self._clock.monotonic_s()
+        is_clean = False
         with suppress(UnavailableError, NotReadyError):
-            if await self._scratch.sweep(sweep.cluster, self._is_unfinished):
-                return max(1.0, sweep.until_s - began_s) if began_s < sweep.until_s else None
-        return min(PAUSE_MAX_S, max(PAUSE_MIN_S, (began_s - sweep.until_s) / 10))
+            is_clean = await self._scratch.sweep(sweep.cluster, self._is_unfinished)
+        if not is_clean:
+            overdue_s = began_s - sweep.late_until_s
+            return min(PAUSE_MAX_S, max(PAUSE_MIN_S, overdue_s / 10))
+        if began_s < sweep.late_until_s:
+            return max(1.0, sweep.late_until_s - began_s)  # look once more, after the last possible late request
+        return None
 
     def _is_unfinished(self, owner: str) -> bool:
+        """Whether the transfer with this owner ID still runs or cleans up. A sweep leaves its objects alone."""
         return any(stored.owner == owner for stored in self._records.unfinished())

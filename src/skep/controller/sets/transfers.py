@@ -1,4 +1,8 @@
-"""Takes the requests for backups, restores and drills of stacks. `driver.py` carries them out."""
+"""Takes the requests for backups, restores and drills of stacks, and answers questions about them.
+
+A request is planned, checked and stored here. `driver.py` then carries it out. A request comes from a user, a deploy,
+or a schedule. That of a schedule has a *due time*, which is stored with its outcome, so that it never runs twice.
+"""
 
 import asyncio
 from contextlib import suppress
@@ -40,39 +44,44 @@ from skep.store.documents import SpecDocument
 
 
 class StackTransfers:
-    """A stack has one active transfer at a time."""
+    """Plans, starts, cancels and lists the transfers of stacks. A stack has one active transfer at a time."""
 
-    def __init__(self, planning: StackPlans, event_log: EventLog, clock: Clock) -> None:
-        self._plans = planning
+    def __init__(self, planner: StackPlans, event_log: EventLog, clock: Clock) -> None:
+        self._planner = planner
         self._event_log = event_log
         self._clock = clock
-        self.records = planning.records
-        self._volumes = planning.volumes
-        self._observations = planning.places.observations
+        self.records = planner.records
+        self._volume_transfers = planner.volumes
+        self._observations = planner.places.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
 
     def _note_change(self, stack: str) -> None:
+        """Wake all callers that wait in `get`. Later ones wait for the next change, on a new event."""
         self._changed.set()
         self._changed = asyncio.Event()
 
     # --- Plans
 
     async def plan(self, request: StackTransferRequest) -> StackTransferPlanView:
-        """What `start` would do. Raises RefusedError with a line for each refusal. Its jobs only read."""
+        """Describe what `start` would do. Raises RefusedError with a line for each refusal. Its jobs only read."""
         self._observations.require_started()
-        return (await self._prepare(request, await self._observe(request)))[1]
+        _, plan = await self._prepare(request, await self._observe(request))
+        return plan
 
     async def _observe(self, request: StackTransferRequest) -> StackObservation:
-        return await self._plans.observe(await self._plans.stack(request.stack, declared=request.kind is not BACKUP))
+        """Read the request's stack: as it runs for a backup, and as it is declared for a restore or drill."""
+        stack = await self._planner.stack(request.stack, declared=request.kind is not BACKUP)
+        return await self._planner.observe(stack)
 
     async def _prepare(
-        self, request: StackTransferRequest, observed: StackObservation, known: BackupSet | None = None
+        self, request: StackTransferRequest, observed: StackObservation, known_set: BackupSet | None = None
     ) -> Planned:
+        """Turn a request into a transfer that is ready to be stored, and its plan."""
         self._require_idle(request.stack)
-        repository = repository_for(request, observed.stack.policy, self._plans.jobs.repositories)
+        repository = repository_for(request, observed.stack.policy, self._planner.jobs.repositories)
         bare = plans.bare_transfer(request, observed.stack.cluster, repository, self._clock.wall_s())
-        return await self._plans.prepare(bare, observed, known)
+        return await self._planner.prepare(bare, observed, known_set)
 
     def _require_idle(self, stack: str) -> None:
         if active := self.records.of(stack).active:
@@ -81,78 +90,103 @@ class StackTransfers:
     # --- Starting and cancelling
 
     async def start(self, request: StackTransferRequest, known_set: BackupSet | None = None) -> StackTransfer:
-        """Store a transfer. Its steps run in the background. A `known_set` spares the listing.
+        """Plan and store a transfer, whose steps then run in the background.
 
-        A due time or an ID gets no second transfer. The refusal of a due time is recorded instead of raised. If that
-        meets an active transfer of another kind, it stays due, and the result is that transfer.
+        A request that repeats an ID or a due time returns its first transfer. With `known_set`, a restore need not list
+        the repository. A refusal is raised, unless the request is a schedule's: see `_refuse_due_time`.
         """
         self._observations.require_started()
-        if known := records.repeated(request, self.records.document(request.stack)):
-            return known
+        if first := records.repeated(request, self.records.document(request.stack)):
+            return first
         observed = await self._observe(request)
         try:
             stored, plan = await self._prepare(request, observed, known_set)
             plans.require_consent(stored, plan)
-            async with self._volumes.reserving(records.reservation_of(stored.transfer)):
+            # Under this lock, no other transfer can take the volumes between the check and the write.
+            async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError, UnavailableError) as error:
-            if not request.due_s or (isinstance(error, UnavailableError) and request.kind is BACKUP):
+            is_scheduled = bool(request.due_s)
+            is_worth_retrying = isinstance(error, UnavailableError) and request.kind is BACKUP  # the scheduler does so
+            if not is_scheduled or is_worth_retrying:
                 raise
-            if (active := self.records.of(request.stack).active) and active.kind is not request.kind:
-                return active
-            if excuse := self._excuse(request, observed, error):
-                return await self._record(request, TransferState.SKIPPED, excuse)
-            return await self._record(request, TransferState.FAILED, "; ".join(str(error).splitlines()))
+            return await self._refuse_due_time(request, observed, error)
 
-    def _excuse(self, request: StackTransferRequest, observed: StackObservation, error: Exception) -> str:
-        """Why the refusal of a due time is no failure, or "". If that goes on, the schedule becomes overdue."""
+    async def _refuse_due_time(
+        self, request: StackTransferRequest, observed: StackObservation, error: Exception
+    ) -> StackTransfer:
+        """Record a schedule's refused request as skipped or failed, since no user is there to read the error.
+
+        If a transfer of another kind is active, nothing is recorded: the time stays due, and that transfer is returned.
+        """
+        active = self.records.of(request.stack).active
+        if active and active.kind is not request.kind:
+            return active
+        if why := self._why_skipped(request, observed, error):
+            return await self._record_unstarted(request, TransferState.SKIPPED, why)
+        return await self._record_unstarted(request, TransferState.FAILED, "; ".join(str(error).splitlines()))
+
+    def _why_skipped(self, request: StackTransferRequest, observed: StackObservation, error: Exception) -> str:
+        """Why a refused due time counts as skipped, or "" if it has failed.
+
+        A skip hides no lasting fault: a schedule that keeps skipping is reported as overdue.
+        """
         stack = observed.stack
-        of_volumes = self._volumes.records
+        volume_records = self._volume_transfers.records
         if active := self.records.of(stack.name).active:
             return f"{subject_of(active)} was running"
         if request.kind is DRILL:
-            good = self.records.document(stack.name).last_good
-            is_first = isinstance(error, NotFoundError) and not (good and good.repository == stack.policy.to)
-            return "the stack had no backup yet" if is_first else ""
+            last_good = self.records.document(stack.name).last_good
+            # If a backup has gone to this repository, a missing set is a loss, which the drill must report.
+            expects_set = last_good is not None and last_good.repository == stack.policy.to
+            return "the stack had no backup yet" if isinstance(error, NotFoundError) and not expects_set else ""
         volumes = [member.volume for member in stack.members]
-        if holder := of_volumes.holder(stack.cluster, volumes, stack.name):
+        if holder := volume_records.holder(stack.cluster, volumes, stack.name):
             return f"a {holder.kind} of its volumes was running"
-        new = [of_volumes.document(stack.cluster, volume) for volume in volumes if volume not in observed.data.pins]
-        if any(document.search and document.search.snapshot_s for document in new):
+        # A volume without a pin has no node yet. If a search has found backups of it, its services do not start empty.
+        unpinned = [volume for volume in volumes if volume not in observed.data.pins]
+        searches = [volume_records.document(stack.cluster, volume).search for volume in unpinned]
+        if any(search and search.snapshot_s for search in searches):
             return "its services waited for a restore"
-        is_early = (observed.is_deploying or not observed.revision) and (
-            new or not self.records.of(stack.name).last_good
-        )
-        return "its deploy had not created its volumes yet" if is_early else ""
+        is_deploy_pending = observed.is_deploying or not observed.revision
+        if is_deploy_pending and (unpinned or not self.records.of(stack.name).last_good):
+            return "its deploy had not created its volumes yet"
+        return ""
 
     async def pass_over(
         self, stack: str, kind: StackTransferKind, state: TransferState, due_s: float, message: str
     ) -> None:
         """Record a due time as missed or skipped, unless it has been dealt with."""
-        await self._record(StackTransferRequest(kind, stack, "", due_s=due_s), state, message)
+        await self._record_unstarted(StackTransferRequest(kind, stack, "", due_s=due_s), state, message)
 
     async def rewind(self, stack: str, kind: StackTransferKind, to_s: float) -> None:
         """Accept due times after `to_s` again, as is needed after a clock was far ahead."""
-        await self.records.change(
-            stack, lambda now: records.with_due(now, kind, min(records.last_due_s(now, kind), to_s))
-        )
 
-    async def _record(self, request: StackTransferRequest, state: TransferState, why: str) -> StackTransfer:
-        """Store a due time that gets no steps."""
-        stack = await self._plans.stack(request.stack)
+        def rewound(document: StoredStackTransfers) -> StoredStackTransfers:
+            return records.with_due(document, kind, min(records.last_due_s(document, kind), to_s))
+
+        await self.records.change(stack, rewound)
+
+    async def _record_unstarted(self, request: StackTransferRequest, state: TransferState, why: str) -> StackTransfer:
+        """Store a due time as a transfer that has ended without any step."""
+        stack = await self._planner.stack(request.stack)
         now_s = self._clock.wall_s()
         bare = plans.bare_transfer(request, stack.cluster, stack.policy.to, now_s).transfer
         ended = replace(bare, state=state, step=StackStep.DONE, ended_s=now_s)
-        is_failed = state is TransferState.FAILED
-        ended = replace(ended, error=why, failed_step=StackStep.QUEUED) if is_failed else replace(ended, message=why)
+        if state is TransferState.FAILED:
+            ended = replace(ended, error=why, failed_step=StackStep.QUEUED)
+        else:
+            ended = replace(ended, message=why)
         return await self._add(request, StoredStackTransfer(ended))
 
     async def _add(self, request: StackTransferRequest, stored: StoredStackTransfer) -> StackTransfer:
-        known: list[StackTransfer] = []
+        """Give a transfer its ID, store it and announce it. A repeated request returns its first transfer instead."""
+        earlier: list[StackTransfer] = []
 
         def added(document: StoredStackTransfers) -> StoredStackTransfers:
+            # Check again within the write, because another request may have been stored during the planning.
             if first := records.repeated(request, document):
-                known.append(first)
+                earlier.append(first)
                 return document
             if stored.transfer.is_active:
                 self._require_idle(request.stack)
@@ -161,13 +195,18 @@ class StackTransfers:
             id = new_id(request, [old.transfer.id for old in document.transfers], stored.transfer.created_s)
             return records.with_transfer(document, replace(stored, transfer=replace(stored.transfer, id=id)))
 
-        transfer = (await self.records.change(request.stack, added)).transfers[0].transfer
-        if not known:
-            await self._event_log.announce(str(Key(Kind.STACK, request.stack)), *event_of(transfer))
-        return known[0] if known else transfer
+        document = await self.records.change(request.stack, added)
+        if earlier:
+            return earlier[0]
+        newest = document.transfers[0].transfer
+        await self._event_log.announce(str(Key(Kind.STACK, request.stack)), *event_of(newest))
+        return newest
 
     async def cancel(self, stack: str, who: str, why: str = "", id: str = "") -> StackTransfer:
-        """Have a transfer take its way back. It stays active until that is done."""
+        """Have a transfer roll back and clean up. It stays active until that is done.
+
+        Raises RefusedError if it has ended, or has gone too far to be cancelled.
+        """
         self._observations.require_started()
         transfer = await self.get(stack, id)
 
@@ -175,23 +214,25 @@ class StackTransfers:
             if not stored.transfer.is_active:
                 raise RefusedError(f"{subject_of(transfer)} has ended already")
             if stored.outcome:
-                return stored
-            if refusal := steps.why_not_cancellable(stored, self._inner(stored)):
+                return stored  # it is rolling back already
+            if refusal := steps.why_not_cancellable(stored, self._volume_transfer_of(stored)):
                 raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")
             return steps.failed(stored, f"cancelled {attribution(who, why)}", TransferState.CANCELLED)
 
         stored = await self.records.change_transfer(transfer, cancelled)
         return stored.transfer if stored else transfer
 
-    def _inner(self, stored: StoredStackTransfer) -> StoredTransfer | None:
-        return self._volumes.find(stored.transfer.cluster, stored.transfer.stack, stored.owner)
+    def _volume_transfer_of(self, stored: StoredStackTransfer) -> StoredTransfer | None:
+        """The transfer that saves or fills the real volumes for this one. None until that has started."""
+        return self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner)
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
-        """Hold a deploy that would disturb the stack's transfer."""
+        """Hold a deploy of the stack while it would disturb a dump or a restore. The stack's reconciler asks here."""
         stack = document.key.name
         is_rollback = bool(current_deploy(document).restores)
-        for stored in (stored for stored in self.records.document(stack).transfers if stored.transfer.is_active):
-            if steps.holds_deploys(stored, self._inner(stored), is_rollback=is_rollback):
+        active = (stored for stored in self.records.document(stack).transfers if stored.transfer.is_active)
+        for stored in active:
+            if steps.holds_deploys(stored, self._volume_transfer_of(stored), is_rollback=is_rollback):
                 return Gated(
                     hold=f"waiting for {subject_of(stored.transfer)}. To end it, run `skep stack cancel {stack}`"
                 )
@@ -199,17 +240,22 @@ class StackTransfers:
 
     # --- Reading
 
-    async def _record_of(self, stack: str) -> StackTransferRecord:
+    async def _current_record(self, stack: str) -> StackTransferRecord:
+        """The stack's transfers. Only the leader keeps them in memory, so any other server reads the store first."""
         if self._observations.is_standing_by:
             await self.records.load()
         return self.records.of(stack)
 
     async def get(self, stack: str, id: str = "", wait_s: float = 0.0) -> StackTransfer:
-        """One transfer, or else the running or the last one. Waits up to `wait_s` for its end. This calls no engine."""
-        record = await self._record_of(stack)
-        found = record.named(id) if id else record.active or next(iter(record.transfers), None)
+        """Find the transfer with this ID, or else the active or the newest one, and wait up to `wait_s` for its end.
+
+        Raises NotFoundError. This calls no engine.
+        """
+        record = await self._current_record(stack)
+        newest = next(iter(record.transfers), None)
+        found = record.named(id) if id else (record.active or newest)
         if found is None:
-            await self._plans.stack(stack)
+            await self._planner.stack(stack)  # raises the better error if the stack itself is unknown
             what = f"transfer {id}" if id else "backup, restore or drill"
             raise NotFoundError(f"stack {stack} has no {what}: see `skep stack backups {stack}`")
         with suppress(TimeoutError):
@@ -220,38 +266,51 @@ class StackTransfers:
         return self.records.of(stack).named(found.id) or found
 
     async def backups(self, stack: str, repository: str = "", *, stored: bool = False) -> StackBackupsView:
-        """The transfers from the store, and the sets from the repositories. With `stored`, no job runs."""
-        record = await self._record_of(stack)
-        covered = await self._plans.stack(stack)
-        every = self._plans.jobs.repositories
+        """List the stack's transfers from the store, and its sets from the repositories, newest first.
+
+        Without `repository`, this reads those that the stack is known to use, or else all. With `stored`, no job runs,
+        and the only set is the last one that the store knows.
+        """
+        record = await self._current_record(stack)
+        covered = await self._planner.stack(stack)
+        configured = self._planner.jobs.repositories
         if repository:
-            repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), None, every)
-        good = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
-        used = {covered.policy.to, *(transfer.repository for transfer in good)}.intersection(every)
-        names = [repository] if repository else sorted(used or every)
-        known = [view for view in records.known_sets(record) if view.repository in names]
-        sets, errors = (known, []) if stored else await self._listed(await self._plans.observe(covered), names, known)
+            # Called only for its refusal of an unknown name.
+            repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), None, configured)
+        succeeded = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
+        used = {covered.policy.to, *(transfer.repository for transfer in succeeded)}.intersection(configured)
+        repositories = [repository] if repository else sorted(used or configured)
+        sets = [view for view in records.known_sets(record) if view.repository in repositories]
+        errors: list[str] = []
+        if not stored:
+            sets, errors = await self._list_sets(await self._planner.observe(covered), repositories, known=sets)
         views = (records.with_proof(view, record) for view in sorted(sets, key=lambda view: -view.time_s))
         policy = policy_text(covered.policy if covered.policy.to else None, self._clock.wall_s())
         return StackBackupsView(
             stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors), policy=policy
         )
 
-    async def _listed(
-        self, observed: StackObservation, names: list[str], known: list[SetView]
+    async def _list_sets(
+        self, observed: StackObservation, repositories: list[str], known: list[SetView]
     ) -> tuple[list[SetView], list[str]]:
-        """The whole sets of these repositories, and the errors. A repository exists only after its first backup."""
+        """Read the restorable sets of these repositories, and an error for each set or repository that is at fault.
+
+        The sets that are `known` from the store stand in for those of a repository that cannot be read just now.
+        """
         sets: list[SetView] = []
         errors: list[str] = []
-        listings = await asyncio.gather(*(self._plans.listing(observed, name) for name in names))
-        for name, found in zip(names, listings, strict=True):
-            if isinstance(found, JobFailure):
+        listings = await asyncio.gather(*(self._planner.listing(observed, name) for name in repositories))
+        for name, listing in zip(repositories, listings, strict=True):
+            if isinstance(listing, JobFailure):
                 expected = [view for view in known if view.repository == name]
-                is_absent = found.cause is Cause.NO_REPOSITORY
-                errors += [f"cannot read repository {name}: {found.message}"] if expected or not is_absent else []
-                sets += [] if is_absent else expected
+                is_absent = listing.cause is Cause.NO_REPOSITORY
+                # The first backup creates the repository, so until then its absence is no error.
+                if expected or not is_absent:
+                    errors.append(f"cannot read repository {name}: {listing.message}")
+                if not is_absent:
+                    sets += expected
                 continue
-            for backup in sets_of(found, observed.stack.cluster, observed.stack.name):
+            for backup in sets_of(listing, observed.stack.cluster, observed.stack.name):
                 if backup.is_whole:
                     sets.append(records.listed_set(backup, name))
                 else:

@@ -1,1 +1,23 @@
-"""Decisions about the backups, restores and drills of whole stacks."""
+"""Decides about the backups, restores and drills of whole stacks. It does no I/O; `controller/sets/` does that.
+
+A *set* is one backup of a stack. Its *parts* are restic snapshots, each of a volume's files or of a database's dump,
+and a last snapshot, the *seal*, makes them count. A *drill* restores a set into temporary *scratch volumes*. A *copy*
+is a second, isolated instance of a service, which loads or verifies data. One backup, restore or drill is a *stack
+transfer*. It leaves the real volumes to one ordinary transfer of `planner/backups/`, its *volume transfer*.
+
+Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the state machine.
+
+- Planning: `observation.py` is the input, `choice.py` picks the set, and `plans.py` adds parts, nodes and notes.
+- Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
+- History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
+  which snapshots are forgotten.
+- For users: `reports.py` words steps and events, `problems.py` failures, `policy_checks.py` the effects of a new
+  policy, and `gaps.py` what no backup brings back.
+
+Why the data is safe:
+
+- Only the volume transfer stops services and overwrites their volumes.
+- A copy gets a real volume only while that transfer has marked it as partial, so that no service starts on it.
+- A set is sealed only after each of its parts was seen to succeed.
+- Retention never lets a broken set take the place of a whole one.
+"""

@@ -1,4 +1,4 @@
-"""Judges the ends and the silences of the containers of `app_requests.py`."""
+"""Judges the jobs of `app_requests.py`: turns a bad exit, or too long a silence, into a failure with a message."""
 
 from collections.abc import Sequence
 
@@ -18,6 +18,7 @@ SILENCE_S = {AppRole.DUMP: 3600.0, AppRole.LOAD: 6 * 3600.0, AppRole.VERIFY: 360
 """The longest time in which a command writes or reads no byte of the dump. A load builds its indexes after the last."""
 
 LINE_MAX = 300
+"""The characters that a message shows of each error line."""
 
 _CAUSES = {
     RunFailure.NOT_STARTED: Cause.NOT_STARTED,
@@ -32,16 +33,16 @@ def subject(order: AppOrder) -> str:
 
 
 def done_bytes(log: Sequence[LogLine]) -> int:
-    """The bytes of the dump that a command has written or read."""
+    """The bytes of the dump that a command has written or read. Its script prints that number on stdout."""
     return max((int(line.text) for line in log if not line.stderr and line.text.isdecimal()), default=0)
 
 
 def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()) -> JobFailure:
-    """The end of a container that has not done its work. `errors` are its last lines, without hidden values."""
+    """Describe the end of a container that has not done its work. `errors` are its last lines, without passwords."""
     name = subject(order)
     code = end.exit_code
     said = " | ".join(line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in errors)
-    said = said and f": {said}"
+    said = f": {said}" if said else ""
     if code == FULL_CODE or is_out_of_space(end.message + said):
         return JobFailure(Cause.DISK_FULL, f"{name} failed, because the disk of node {node} is full{said}")
     if (order.role, code) == (AppRole.DUMP, EMPTY_CODE):
@@ -58,25 +59,25 @@ def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()
 
 
 def stall(order: AppOrder, state: JobState, silent_s: float) -> JobFailure | None:
-    """The failure of a container that has been in this state for too long."""
+    """The failure of a container that has been in this state for too long, or None while it still has time."""
     limit_s = SILENCE_S.get(order.role, START_S) if state.has_started else START_S
     if silent_s < limit_s:
         return None
     if state.has_started:
         return JobFailure(Cause.OTHER, f"{subject(order)} has made no progress for {duration_text(limit_s)}")
     goal = "pass its health check and listen on the network" if order.role is AppRole.COPY else "start"
-    why = state.detail and f": {state.detail}"
+    why = f": {state.detail}" if state.detail else ""
     return JobFailure(Cause.NOT_STARTED, f"{subject(order)} did not {goal} within {duration_text(limit_s)}{why}")
 
 
 def no_health_check(order: AppOrder) -> JobFailure:
-    """Swarm calls such a copy running as soon as its container has started."""
+    """The failure of a copy without a health check. Swarm calls it running as soon as its container has started."""
     why = "has no health check, so nothing tells when it is ready: add `healthcheck` to the service"
     return JobFailure(Cause.NOT_STARTED, f"{subject(order)} {why}")
 
 
 def unclean_stop(order: AppOrder, part: JobPart | None) -> JobFailure | None:
-    """None only if the copy was seen to exit with code 0 when it was told to stop."""
+    """The failure of a copy whose files cannot be trusted. None only if it was seen to exit with code 0 on its stop."""
     if part and part.end and part.end.failure is RunFailure.NODE_DOWN:
         return failure(order, part.node_name, part.end)
     code = part.task.exit_code if part and part.task else None
@@ -88,7 +89,7 @@ def unclean_stop(order: AppOrder, part: JobPart | None) -> JobFailure | None:
 
 
 def failed_check(order: AppOrder, node: str, end: Verdict) -> JobFailure:
-    """The failure of the look into a loaded volume."""
+    """The failure of the job that checks whether a copy has left all its data in its volume."""
     faults = {
         EMPTY_CODE: "has left the volume of x-skep.dump_of empty. Mount that exactly where the image keeps its data",
         LINK_CODE: "keeps a part of its data in another mount, but a dump replaces only the volume of x-skep.dump_of",

@@ -1,6 +1,8 @@
-"""Builds the services that dump, copy, load and verify a database. `app_outcomes.py` judges how they end.
+"""Builds the Swarm services that dump, copy, load and verify a database. `app_outcomes.py` judges how they end.
 
-They get only the fields of the original that are listed here, so no label, alias, port or data reaches them by default.
+Each is derived from the *original*, the stack's own service. It gets only the fields that are listed here, so no label,
+alias, port or data of the original reaches it by default. A *copy* runs the original's server on other volumes, in a
+network of its own. The three commands run in the original's image, under `COMMAND_SCRIPT`.
 """
 
 import posixpath
@@ -18,14 +20,16 @@ from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 
 FOLDER = "/skep-scratch"
+"""Where a command or helper job mounts the volume that it works on."""
 
-FULL_CODE = 228
-EMPTY_CODE = 229
-CUT_CODE = 230
-LINK_CODE = 231
-"""Exit codes of the scripts, far from those of programs and signals."""
+# Exit codes of the scripts, far from those of programs and signals.
+FULL_CODE = 228  # the disk is full
+EMPTY_CODE = 229  # a dump, or a loaded volume, is empty
+CUT_CODE = 230  # the dump to load is truncated or missing
+LINK_CODE = 231  # a loaded volume links to data in another mount
 
 ERROR_LINES = 5
+"""How many of a command's last error lines are kept."""
 
 GRACE_S = 300
 """A loaded copy gets at least this long to write its memory to the disk."""
@@ -34,12 +38,14 @@ _SHARED = (
     *("Image", "Env", "Dir", "User", "Groups", "Secrets", "Configs"),
     *("Privileges", "CapabilityAdd", "CapabilityDrop", "Ulimits"),
 )
+"""The fields of the original's container that all roles get."""
 _OF_ROLE = {
     AppRole.DUMP: ("ReadOnly", "Hosts", "DNSConfig"),
     AppRole.COPY: ("Command", "Args", "Hostname", "Init", "StopSignal", "StopGracePeriod", "Sysctls"),
     AppRole.LOAD: ("ReadOnly",),
     AppRole.VERIFY: ("ReadOnly",),
 }
+"""The further fields that each role gets."""
 
 _SOCKETS = re.compile(r"/(var(/lib)?)?|/(run|tmp|dev|proc|sys|var/run|var/lib/docker)(/.*)?|.*\b(sock|socket)s?")
 """A host's paths that usually are or hold sockets, which work also in a read-only mount."""
@@ -91,9 +97,11 @@ kill $progress
 [ -s "$folder/dump" ] || fail {EMPTY_CODE}
 size >"$folder/size" || fail 1
 """
-"""For any POSIX shell. Its log has the bytes done on stdout, and the command's last errors on stderr.
+"""Runs a user's `dump`, `load` or `verify` in any POSIX shell, with the dump's file as its stdout or stdin.
 
-Its further arguments are the files of the secrets. skep does not know their contents, so they are hidden here.
+Its log has the bytes done on stdout, and the command's last errors on stderr. A dump's size is written beside it, so
+that a load notices a truncated one. After the role and the folder, its arguments are the files of the secrets. skep
+does not know their contents, so they are hidden here.
 """
 
 _HEALTH_SCRIPT = """
@@ -104,9 +112,13 @@ cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | {
     exit 1
 } && exec "$@"
 """
-"""An image runs its init scripts on a temporary server, which passes many health checks, but listens only locally."""
+"""Runs the original's health check, but only once a server listens on more than the loopback address.
+
+An image runs its init scripts on a temporary server, which passes many health checks, but listens only locally.
+"""
 
 Chore = Literal["open", "check", "empty"]
+"""The tasks of a helper job, which runs `CHORE_SCRIPT` in skep's own image."""
 
 CHORE_SCRIPT = f"""
 chore=$1; cd "$2" || exit; shift 2
@@ -125,7 +137,11 @@ esac
 
 @dataclass(frozen=True, slots=True)
 class Original:
-    """The spec of a stack's service, the order's command, and the full name of the volume that its dump replaces."""
+    """The stack's service from which a job is derived.
+
+    command: the one of its `x-skep` that the job runs. A copy has none.
+    dump_of: the full name of the volume that its dump replaces, if any.
+    """
 
     spec: JsonObject = field(repr=False)
     command: str = field(repr=False)
@@ -151,14 +167,17 @@ class Original:
 
 
 def at_next_start(live: JsonObject, declared: JsonObject) -> JsonObject:
-    """A deploy reaches a stopped service only with its start. The loaded files must suit that version and password."""
+    """The spec that a stopped service will have when it starts again.
+
+    A deploy reaches a stopped service only with its start. The loaded files must suit that version and password.
+    """
     template = object_at(declared, "TaskTemplate")
     container = {**object_at(template, "ContainerSpec"), "Image": next_image(image_of(live), image_of(declared))}
     return {**declared, "TaskTemplate": {**template, "ContainerSpec": container}}
 
 
 def next_image(live: str, declared: str) -> str:
-    """The same tag keeps its digest."""
+    """The image of a stopped service's next start: the declared one, with the live digest if the tag is the same."""
     return live if is_of_tag(live, declared) else declared
 
 
@@ -175,12 +194,17 @@ def order_fault(order: AppOrder, original: Original) -> str:
 def app_service(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
     """The order's service, without IDs. It reserves nothing, because the original may hold most of the node."""
     container = {key: value for key, value in original.container.items() if key in _SHARED + _OF_ROLE[order.role]}
-    container |= _copy(order, original, labels) if order.role is AppRole.COPY else _command(order, original, labels)
+    if order.role is AppRole.COPY:
+        container |= _copy_fields(order, original, labels)
+    else:
+        container |= _command_fields(order, original, labels)
     for key in container.keys() & {"Env", "Mounts", "Hostname"}:
         container[key] = map_strings(container[key], lambda text: with_workload(text, original.name))
     template = object_at(original.spec, "TaskTemplate")
-    live = [value_at(network, "Target") for network in list_at(template, "Networks")]
-    networks = live if order.role is AppRole.DUMP else [order.name if order.role is AppRole.COPY else order.copy]
+    if order.role is AppRole.DUMP:  # only a dump may reach the live services
+        networks = [value_at(network, "Target") for network in list_at(template, "Networks")]
+    else:
+        networks = [order.name if order.role is AppRole.COPY else order.copy]
     return _service(
         order.name,
         order.node,
@@ -192,14 +216,14 @@ def app_service(order: AppOrder, original: Original, labels: Mapping[str, str]) 
 
 
 def copy_network(order: AppOrder, labels: Mapping[str, str]) -> JsonObject:
-    """An internal network has no gateway, so not even a published port can be reached from it."""
+    """The network of a copy. It is internal and so has no gateway: not even a published port can be reached from it."""
     return {"Name": order.name, "Driver": "overlay", "Internal": True, "CheckDuplicate": True, "Labels": labels}
 
 
 def chore_service(
     chore: Chore, name: str, node: str, volume: str, image: str, labels: Mapping[str, str], words: Sequence[str] = ()
 ) -> JsonObject:
-    """A job of skep's own image on a volume. Only `open` creates the volume."""
+    """A helper job on a volume. Only `open` creates the volume. `words` are further arguments of the script."""
     mount = _mount(volume, labels if chore == "open" else None)
     container: JsonObject = {
         "Image": image,
@@ -221,10 +245,12 @@ def left_out(order: AppOrder, original: Original) -> list[str]:
 def other_data(original: Original) -> list[str]:
     """The targets of the writable mounts beside the volume of the dump."""
     others = (mount for mount in original.mounts if mount.get("Source") != original.dump_of)
-    return [posixpath.normpath(str(m["Target"])) for m in others if m.get("Type") != "tmpfs" and not m.get("ReadOnly")]
+    writable = (mount for mount in others if mount.get("Type") != "tmpfs" and not mount.get("ReadOnly"))
+    return [posixpath.normpath(str(mount["Target"])) for mount in writable]
 
 
-def _command(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+def _command_fields(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+    """The container fields of a `dump`, `load` or `verify`. It mounts none of the original's data."""
     is_dump = order.role is AppRole.DUMP
     own = {"SKEP_HOST": original.name if is_dump else order.copy, "SKEP_COMMAND": literal(original.command)}
     variables = [entry for entry in list_at(original.container, "Env") if str(entry).partition("=")[0] not in own]
@@ -241,15 +267,19 @@ def _command(order: AppOrder, original: Original, labels: Mapping[str, str]) -> 
     }
 
 
-def _copy(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
-    """The health check runs each second, and never ends the copy: a load may drop the database that it asks for."""
+def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+    """The container fields of a copy: the order's volumes in place of the original's, and a changed health check.
+
+    The check runs each second, and never ends the copy: a load may drop the database that it asks for.
+    """
     volumes = dict(order.volumes)
     mounts = []
     for mount in original.mounts:
-        if (volume := volumes.get(str(mount.get("Source")))) and volume != mount["Source"]:
+        volume = volumes.get(str(mount.get("Source")))
+        if volume and volume != mount["Source"]:  # a scratch volume stands in
             kept = if_set(**{key: value_at(mount, "VolumeOptions", key) for key in ("NoCopy", "Subpath")})
             mounts.append({**mount, "Source": volume, "VolumeOptions": {**kept, "Labels": labels}})
-        elif volume or _is_harmless(mount):
+        elif volume or _is_harmless(mount):  # the real volume of a load in place, or no data at all
             mounts.append({**mount})
     check: dict[str, Json] = {**object_at(original.container, "Healthcheck"), "Retries": 2**30}
     if original.health_test:
@@ -268,12 +298,13 @@ def _is_harmless(mount: JsonObject) -> bool:
 
 
 def _mount(volume: str, labels: Mapping[str, str] | None) -> JsonObject:
-    """Without `labels`, the volume must exist."""
+    """The mount of a volume at FOLDER. With `labels` it may create the volume, and without them that must exist."""
     options: JsonObject = {"Labels": labels} if labels else {"DriverConfig": {"Options": {MUST_EXIST: "true"}}}
     return {"Type": "volume", "Source": volume, "Target": FOLDER, "VolumeOptions": {"NoCopy": True, **options}}
 
 
 def _service(name: str, node: str, labels: Mapping[str, str], container: JsonObject, **more: Json) -> JsonObject:
+    """A service of one task on the node with this ID, which is never restarted. `more` are fields of its template."""
     return {
         "Name": name,
         "Labels": labels,

@@ -1,4 +1,8 @@
-"""Chooses the set that a restore or drill reads."""
+"""Chooses the set, one backup of a stack, that a restore or drill reads.
+
+A set is *whole* if skep can read its seal and none of its parts is missing. Its *origin* is the ID of the Swarm that
+took it: a rebuilt cluster keeps its name, and gets a new origin.
+"""
 
 from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
@@ -16,7 +20,9 @@ def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
 def newest_set(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> BackupSet | None:
     """The newest whole set, up to `at_s` if given. Those of an earlier Swarm count only if this one has none."""
     whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and is_by(backup, at_s)]
-    return ([backup for backup in whole if backup.origin == listing.origin] or whole)[-1] if whole else None
+    of_this_swarm = [backup for backup in whole if backup.origin == listing.origin]
+    candidates = of_this_swarm or whole
+    return candidates[-1] if candidates else None
 
 
 def chosen_set(
@@ -31,10 +37,10 @@ def chosen_set(
             raise RefusedError(f"{len(named)} backups start with {id}. Give more of the ID")
         if not named:
             raise NotFoundError(f"{missing}: see `skep stack backups {stack}`")
-        return _whole(named[0])
+        return _require_whole(named[0])
     own = sets_of(listing, cluster, stack)
     if in_time := [backup for backup in own if is_by(backup, at_s)]:
-        return _whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
+        return _require_whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
     if own:
         raise NotFoundError(f"{missing} up to {time_text(at_s)}. The oldest is of {time_text(own[0].time_s)}")
     if foreign := [backup for backup in every if backup.is_whole]:
@@ -49,21 +55,22 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
     broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
     if listing.unread:
         broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
+    last_by_origin = {backup.origin: backup for backup in others if backup.is_whole}
     return broken + [
         f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
         f"{size_text(chosen.size_bytes)}. To take it, run {_command(last, is_rebuild=is_rebuild)}"
-        for origin, last in {backup.origin: backup for backup in others if backup.is_whole}.items()
+        for origin, last in last_by_origin.items()
         if origin not in (chosen.origin, listing.origin)
     ]
 
 
 def is_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
-    """A time is given in whole seconds."""
+    """Whether it was taken up to the wall time `at_s`, or that is 0. Users give whole seconds, so fractions are cut."""
     return not at_s or int(backup.time_s) <= at_s
 
 
-def _whole(backup: BackupSet) -> BackupSet:
+def _require_whole(backup: BackupSet) -> BackupSet:
     if not backup.is_whole:
         raise RefusedError(_unusable(backup))
     return backup

@@ -7,7 +7,7 @@ from skep.planner.backups.members import CoveredStack
 
 
 def schedule_name(stack: str, kind: StackTransferKind) -> str:
-    """`shop/drill`."""
+    """The name under which the scheduler knows a stack's backups or drills, such as `shop/drill`."""
     return f"{stack}/{kind}"
 
 
@@ -26,7 +26,7 @@ def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[Sta
 
 
 def hold_of(record: StackTransferRecord, kind: StackTransferKind) -> str:
-    """A due time waits for a transfer of another kind. A transfer of its own kind makes it needless."""
+    """Why a due time must wait, or "". It waits for a transfer of another kind; one of its own makes it needless."""
     active = record.active
     return f"the {active.kind} of stack {record.stack} was running" if active and active.kind is not kind else ""
 

@@ -1,4 +1,8 @@
-"""Lists what will not come back after the loss of all hosts, for `skep doctor` and the plan of a rebuild."""
+"""Lists the *gaps* of a cluster: what will not come back after the loss of all hosts.
+
+A rebuild has only the installation's folder, the repositories and the registries. `skep doctor` and the plan of a
+rebuild show the gaps.
+"""
 
 import re
 from collections import defaultdict
@@ -21,6 +25,7 @@ _OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(h
 """Paths that any new host has too. Monitoring agents mount them."""
 
 _HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)\]|([^:/]+))")
+"""Finds the host in a repository's URL: an IPv6 address in the first group, and any other in the second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,39 +49,40 @@ class Holdings:
     pins: Mapping[str, Pin] = field(default_factory=dict)
 
 
-def gaps(holdings: Holdings) -> tuple[Gap, ...]:
+def gaps(contents: Holdings) -> tuple[Gap, ...]:
     """Each gap once, the worst kinds first."""
     users: defaultdict[Gap, set[str]] = defaultdict(set)
-    for gap, service in (*_mounts(holdings), *_objects(holdings), *_images(holdings)):
+    for gap, service in (*_mounts(contents), *_objects(contents), *_images(contents)):
         users[gap].add(service)
     found = [replace(gap, services=tuple(sorted(services))) for gap, services in users.items()]
-    found += [*_repositories(holdings), *map(_foreign, holdings.foreign)]
+    found += [*_repositories(contents), *map(_foreign, contents.foreign)]
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
 
 
-def destinations(holdings: Holdings) -> dict[str, str]:
+def destinations(contents: Holdings) -> dict[str, str]:
     """The repository of each volume that has a policy: its own, or that of its stack."""
-    found = {volume: policy.to for volume, policy in backup_policies(holdings.workloads).items()}
-    for stack in holdings.stacks:
+    found = {volume: policy.to for volume, policy in backup_policies(contents.workloads).items()}
+    for stack in contents.stacks:
         if policy := stack.contents.backup:
-            members = members_of(stack.name, policy, holdings.workloads, holdings.pins).members
+            members = members_of(stack.name, policy, contents.workloads, contents.pins).members
             found |= {member.volume: policy.to for member in members}
     return found
 
 
-def _mounts(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
-    covered = destinations(holdings)
-    memberships = (members_of(stack.name, None, holdings.workloads, holdings.pins) for stack in holdings.stacks)
+def _mounts(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+    """The volumes and host paths without a backup, each with a service that mounts it."""
+    covered = destinations(contents)
+    memberships = (members_of(stack.name, None, contents.workloads, contents.pins) for stack in contents.stacks)
     reasons = {outsider.source: outsider.reason for membership in memberships for outsider in membership.outside}
-    for workload in holdings.workloads:
+    for workload in contents.workloads:
         for mount in workload.mounts:
             name = mount.source
             if mount.type == "bind" and not (NO_DATA.fullmatch(name) or _OF_HOST.fullmatch(name)):
                 advice = "turn it into a volume or a config"
                 yield Gap(GapKind.BIND_MOUNT, name, "skep saves no path of a node", advice), workload.name
-            elif name in covered and name not in holdings.backed_up:
+            elif name in covered and name not in contents.backed_up:
                 yield Gap(GapKind.VOLUME, name, "it has no backup yet", "back it up"), workload.name
-            elif name not in covered and _is_lost_with_node(mount, holdings.pins.get(name)):
+            elif name not in covered and _is_lost_with_node(mount, contents.pins.get(name)):
                 yield _uncovered(mount, unsuited(mount) or reasons.get(name)), workload.name
 
 
@@ -86,14 +92,16 @@ def _is_lost_with_node(mount: Mount, pin: Pin | None) -> bool:
 
 
 def _uncovered(mount: Mount, reason: Exclusion | None) -> Gap:
+    """The gap of a volume without a policy. `reason` says why it is outside its stack's sets, if that is known."""
     if reason in (None, Exclusion.BORROWED, Exclusion.DISPOSABLE):
         return Gap(GapKind.VOLUME, mount.source, "it has no backup policy", "add one, or mark it as disposable")
     assert reason is not None
     return Gap(GapKind.VOLUME, mount.source or mount.target, reason.text, "skep copies only volumes that it can pin")
 
 
-def _objects(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
-    stacks = [stack for stack in holdings.stacks if stack.key not in holdings.foreign]
+def _objects(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+    """The external networks, configs and secrets that no stack of the folder creates, each with a service."""
+    stacks = [stack for stack in contents.stacks if stack.key not in contents.foreign]
     supplied = _BUILT_IN.union(*(declared(stack.contents) for stack in stacks))
     for stack in stacks:
         missing = external(stack.contents) - supplied
@@ -103,36 +111,39 @@ def _objects(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
                 yield gap, f"{stack.name}_{service.name}"
 
 
-def _images(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
+def _images(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+    """The images that exist only inside the cluster, each with a service."""
     advice = "push it to a registry outside the cluster"
-    for workload in holdings.workloads:
-        if _is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), holdings.addresses):
+    for workload in contents.workloads:
+        if _is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), contents.addresses):
             yield Gap(GapKind.IMAGE, workload.image, "its registry is on a node", advice), workload.name
-        elif workload.image in holdings.local_images:
+        elif workload.image in contents.local_images:
             yield Gap(GapKind.IMAGE, workload.image, "no registry is known to have it", advice), workload.name
 
 
-def _repositories(holdings: Holdings) -> Iterator[Gap]:
-    """A repository that no policy names, such as one for moves, holds nothing that must come back."""
-    used = {*destinations(holdings).values()}
-    for repository in holdings.repositories:
-        if repository.name in used and (place := _place_inside(repository, holdings.addresses)):
+def _repositories(contents: Holdings) -> Iterator[Gap]:
+    """The repositories that lie inside the cluster. One that no policy names, such as one for moves, does not count."""
+    used = {*destinations(contents).values()}
+    for repository in contents.repositories:
+        if repository.name in used and (place := _place_inside(repository, contents.addresses)):
             detail = f"it is {place}, so its backups may be lost with the cluster"
             yield Gap(GapKind.REPOSITORY, repository.name, detail, "back up to a repository outside the cluster")
 
 
 def _place_inside(repository: Repository, addresses: Collection[str]) -> str:
+    """Say where in the cluster a repository is, or "" if it is outside."""
     if repository.network:
         return f"on network {repository.network}"
     if repository.folder:
         return "a folder of the nodes"
-    return f"on node {host}" if (host := host_of(repository)) and _is_node(host, addresses) else ""
+    host = host_of(repository)
+    return f"on node {host}" if host and _is_node(host, addresses) else ""
 
 
 def host_of(repository: Repository) -> str:
     """The host in its URL, or "" if that names none."""
     found = _HOST.match(repository.url)
-    return found[1] or found[2] if found else ""
+    return (found[1] or found[2]) if found else ""
 
 
 def _is_node(host: str, addresses: Collection[str]) -> bool:

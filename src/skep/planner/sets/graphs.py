@@ -1,4 +1,15 @@
-"""Lays out the steps of a stack transfer, and writes the orders of their jobs. Independent steps overlap."""
+"""Lays out the steps of a stack transfer, and writes the *orders* that describe their jobs.
+
+A step starts when those that it follows are done, so independent steps overlap. Between QUEUED and CLEAN:
+
+- A backup: DUMP each database, save the other VOLUMES, SAVE each dump, and SEAL the set.
+- A restore: FETCH each dump, and load it. Then fill the real VOLUMES.
+- A drill: FETCH each part, and load each dump. A service with `verify` and no dump gets a COPY on the fetched files.
+
+To load is to start a COPY of the service, LOAD the dump into it, VERIFY it if it has that command, and FINISH it
+with a clean stop. The copy writes to a scratch volume. Only if a restore finds no real volume on the node does it
+write straight to that: a load *in place*.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -13,12 +24,13 @@ from skep.model.stack import ServiceOptions
 from skep.planner.backups.records import mounted
 
 RESTIC_STEPS = (StackStep.FETCH, StackStep.INIT, StackStep.SAVE, StackStep.SEAL)
+"""The steps that create a restic job."""
 APP_STEPS = (StackStep.DUMP, StackStep.COPY, StackStep.LOAD, StackStep.VERIFY)
 """The steps that create a job from the image of a service."""
 
 
 class Graph:
-    """A list of steps that grows."""
+    """Builds a list of steps, each of which names the earlier ones that it follows."""
 
     def __init__(self, steps: Sequence[StoredStep] = ()) -> None:
         self.steps = tuple(steps)
@@ -26,7 +38,7 @@ class Graph:
     def add(
         self, kind: StackStep, after: Iterable[int] = (), part: StackPartView | None = None, mounts: Iterable[str] = ()
     ) -> int:
-        """Returns the number of the new step."""
+        """Add a step for `part`, or for the whole stack, that follows the steps `after`. Returns its number."""
         part = part or StackPartView("", "")
         number = len(self.steps)
         self.steps += (StoredStep(number, kind, tuple(after), part.volume, part.service, part.node_id, tuple(mounts)),)
@@ -54,11 +66,17 @@ def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]
         case StackTransferKind.DRILL:
             _drill(graph, begin, stored.transfer.parts, services)
     graph.add_last(StackStep.CLEAN)
-    return replace(stored, steps=(replace(graph.steps[0], state="started"), *graph.steps[1:]))
+    queued, *rest = graph.steps
+    return replace(stored, steps=(replace(queued, state="started"), *rest))
 
 
 def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
-    """The dumps come first, so that each row has its upload. They are saved after the stop, to keep that short."""
+    """Add the steps of a backup.
+
+    The dumps come before the files, so that each row of a database finds the upload that it names. They are saved to
+    the
+    repository only after the services have started again, to keep the stop short.
+    """
     dumps = [part for part in parts if part.service]
     for part in dumps:
         graph.add(StackStep.DUMP, [begin], part)
@@ -70,29 +88,38 @@ def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
 
 
 def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> None:
-    """A load in place runs during the transfer of the volumes. If that replaces data, it waits for the dump."""
-    before = [begin]
-    replaces = any(cargo.must_save for cargo in stored.items_by_volume.values())
-    for part in (part for part in stored.transfer.parts if part.service):
+    """Add the steps of a restore. The volume transfer stops the services, so it starts as late as it can."""
+    before_volumes = [begin]
+    items = stored.items_by_volume
+    overwrites_data = any(item.must_save for item in items.values())
+    dumps = [part for part in stored.transfer.parts if part.service]
+    for part in dumps:
         fetched = graph.add(StackStep.FETCH, [begin], part)
-        loaded = _load(graph, begin, fetched, part, services[part.service])
-        before += [loaded] if stored.items_by_volume[part.volume].scratch else [fetched] * replaces
-    graph.add(StackStep.VOLUMES, before)
+        loaded = _add_load(graph, begin, fetched, part, services[part.service])
+        if items[part.volume].scratch:
+            before_volumes.append(loaded)
+        elif overwrites_data:
+            # A load in place runs during the volume transfer. Nothing is overwritten until its dump is at hand.
+            before_volumes.append(fetched)
+    graph.add(StackStep.VOLUMES, before_volumes)
 
 
 def _drill(graph: Graph, begin: int, parts: Sequence[StackPartView], services: Mapping[str, WorkloadSpec]) -> None:
+    """Add the steps of a drill, which all work on scratch volumes."""
     fetched = {part.volume: graph.add(StackStep.FETCH, [begin], part) for part in parts}
     for name, spec in services.items():
         files = [part for part in parts if part.volume in mounted(spec) and not part.service]
         if dump := next((part for part in parts if part.service == name), None):
-            _load(graph, begin, fetched[dump.volume], dump, spec)
+            _add_load(graph, begin, fetched[dump.volume], dump, spec)
         elif files and options_of(spec).verify:
-            part, volumes = replace(files[0], service=name), [part.volume for part in files]
+            volumes = [part.volume for part in files]
+            part = replace(files[0], service=name)
             copy = graph.add(StackStep.COPY, (fetched[volume] for volume in volumes), part, volumes)
             graph.add(StackStep.VERIFY, [copy], part)
 
 
-def _load(graph: Graph, begin: int, fetched: int, part: StackPartView, spec: WorkloadSpec) -> int:
+def _add_load(graph: Graph, begin: int, fetched: int, part: StackPartView, spec: WorkloadSpec) -> int:
+    """Add the steps that turn a dump into a database's files. Returns the number of the last."""
     copy = graph.add(StackStep.COPY, [begin], part, [part.volume])
     last = graph.add(StackStep.LOAD, [fetched, copy], part)
     if options_of(spec).verify:
@@ -101,47 +128,53 @@ def _load(graph: Graph, begin: int, fetched: int, part: StackPartView, spec: Wor
 
 
 def is_in_place(stored: StoredStackTransfer, step: StoredStep) -> bool:
-    """Whether the step belongs to the load of a real volume."""
-    cargo = stored.items_by_volume.get(step.volume)
-    return stored.transfer.kind is StackTransferKind.RESTORE and cargo is not None and cargo.loads_in_place
+    """Whether the step is for a dump that is loaded straight into a real volume."""
+    item = stored.items_by_volume.get(step.volume)
+    return stored.transfer.kind is StackTransferKind.RESTORE and item is not None and item.loads_in_place
 
 
 def writers(stored: StoredStackTransfer) -> list[StoredStep]:
-    """The copies that may have been started on real volumes."""
+    """The COPY steps that may have started a container on a real volume."""
     copies = (step for step in stored.steps if step.kind is StackStep.COPY and step.state not in ("waiting", "skipped"))
     return [step for step in copies if is_in_place(stored, step)]
 
 
-# --- Names and orders. Those of a step change only with its `tries`.
+# --- Names and orders. Those of a step change only with its `tries`, so a repeated request finds the same job.
 
 
 def job_name(stored: StoredStackTransfer, step: StoredStep) -> str:
-    """The name of the step's service."""
+    """The name of the Swarm service that runs the step's job."""
     return f"skep-{step.kind}-{stored.owner}-{step.number}" + (f"-{step.tries}" if step.tries else "")
 
 
 def _part_scratch(stored: StoredStackTransfer, volume: str) -> str:
-    """The scratch volume with a part as the repository has it."""
+    """The name of the scratch volume for a part as the repository has it: a dump, or a volume's fetched files."""
     return scratch_name(stored.owner, f"part{list(stored.items_by_volume).index(volume)}")
 
 
 def scratch_volumes(stored: StoredStackTransfer) -> list[tuple[str, str]]:
     """The node's ID and the name of each scratch volume that may exist."""
-    begun = [step for step in stored.steps if step.state != "skipped"]
-    parts = (step for step in begun if step.kind in (StackStep.DUMP, StackStep.FETCH))
-    loaded = ((step.node, stored.items_by_volume[step.volume].scratch) for step in begun if step.kind is StackStep.COPY)
-    return [(step.node, _part_scratch(stored, step.volume)) for step in parts] + [pair for pair in loaded if pair[1]]
+    items = stored.items_by_volume
+    of_parts = []
+    of_copies = []
+    for step in stored.steps:
+        if step.state == "skipped":
+            continue
+        if step.kind in (StackStep.DUMP, StackStep.FETCH):
+            of_parts.append((step.node, _part_scratch(stored, step.volume)))
+        elif step.kind is StackStep.COPY and items[step.volume].scratch:
+            of_copies.append((step.node, items[step.volume].scratch))
+    return of_parts + of_copies
 
 
 def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
-    """The order of a dump, copy, load or verification. That of `finish` is its copy's."""
+    """The order of a dump, copy, load or verification. FINISH has no job of its own, and gets that of its copy."""
     transfer = stored.transfer
     images = dict(stored.request.images if stored.request else ())
-    copy = next(
-        (other for other in stored.steps if (other.kind, other.service) == (StackStep.COPY, step.service)), step
-    )
-    step = copy if step.kind is StackStep.FINISH else step
-    mounts = (stored.items_by_volume[volume] for volume in step.mounts)
+    copies = (other for other in stored.steps if other.kind is StackStep.COPY and other.service == step.service)
+    copy = next(copies, step)
+    if step.kind is StackStep.FINISH:
+        step = copy
     return AppOrder(
         job_name(stored, step),
         transfer.cluster,
@@ -153,24 +186,29 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
         images.get(step.service, ""),
         dump=_part_scratch(stored, step.volume) if step.kind in (StackStep.DUMP, StackStep.LOAD) else "",
         copy=job_name(stored, copy) if copy != step else "",
-        volumes=tuple(
-            (cargo.volume, cargo.scratch or cargo.volume if cargo.is_dump else _part_scratch(stored, cargo.volume))
-            for cargo in mounts
-        ),
+        volumes=tuple((volume, _mounted_by_copy(stored, volume)) for volume in step.mounts),
     )
 
 
+def _mounted_by_copy(stored: StoredStackTransfer, volume: str) -> str:
+    """The volume that a copy mounts for this one of its service. For a load in place, that is the real one."""
+    item = stored.items_by_volume[volume]
+    if item.is_dump:
+        return item.scratch or item.volume
+    return _part_scratch(stored, item.volume)
+
+
 def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[str, str]) -> Order:
-    """`labels` are those of a scratch volume."""
+    """The order of a step's restic job. `labels` go on the scratch volume that a FETCH creates."""
     transfer = stored.transfer
     volume = step.volume
     name = SetName(stored.transfer.stack, stored.transfer.set_id)
     action: restic.Action
     if step.kind is StackStep.FETCH:
-        cargo = stored.items_by_volume[volume]
-        is_drill = transfer.kind is StackTransferKind.DRILL
-        action = restic.Restore(_part_scratch(stored, volume), cargo.snapshot, volume, read_all=True, labels=labels)
-        action = replace(action, is_dump=cargo.is_dump, no_cache=is_drill)
+        item = stored.items_by_volume[volume]
+        is_drill = transfer.kind is StackTransferKind.DRILL  # it reads past the cache, which would hide lost data
+        action = restic.Restore(_part_scratch(stored, volume), item.snapshot, volume, read_all=True, labels=labels)
+        action = replace(action, is_dump=item.is_dump, no_cache=is_drill)
     elif step.kind is StackStep.SAVE:
         action = restic.Backup(_part_scratch(stored, volume), read_all=True, part_of=name, dump_of=volume)
     elif step.kind is StackStep.SEAL:
@@ -178,11 +216,13 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     else:
         action = restic.Init()
     job = job_name(stored, step)
+    # The jobs of one lane never overlap on a node, so each may remove the locks that a killed one has left.
     lane = "" if step.kind is StackStep.FETCH else volume
     return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner)
 
 
 def _manifest(stored: StoredStackTransfer) -> BackupSet:
+    """The description of a backup's set, which its seal records."""
     transfer = stored.transfer
     sizes = dict(stored.volume_bytes)
     parts = tuple(
@@ -191,12 +231,17 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
             stored.items_by_volume[part.volume].snapshot,
             part.node,
             part.size_bytes or 0,
-            part.service and f"{transfer.stack}_{part.service}",
+            f"{transfer.stack}_{part.service}" if part.service else "",
             sizes.get(part.volume, 0),
         )
         for part in transfer.parts
     )
-    reason = SetReason.RELEASE if transfer.release else SetReason.SCHEDULE if transfer.due_s else SetReason.MANUAL
+    if transfer.release:
+        reason = SetReason.RELEASE
+    elif transfer.due_s:
+        reason = SetReason.SCHEDULE
+    else:
+        reason = SetReason.MANUAL
     return BackupSet(
         transfer.set_id, transfer.stack, transfer.set_s, parts, reason, stored.revision, dict(stored.images)
     )

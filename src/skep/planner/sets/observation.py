@@ -13,8 +13,10 @@ from skep.planner.volumes.sites import SwarmData
 
 @dataclass(frozen=True, slots=True)
 class StackObservation:
-    """`data` has the tasks of the services that mount its members.
+    """One look at a stack and its Swarm.
 
+    stack: its backup policy, its services, and its *members*, the volumes that belong to its sets.
+    data: the Swarm, with the tasks of the services that mount the members.
     revision: the newest generation that has reached a workload. It `is_deploying` until it succeeds or fails.
     stopped: the short names of the services that a user has stopped, or scaled to 0.
     """
@@ -26,28 +28,28 @@ class StackObservation:
     stopped: Collection[str] = ()
 
     @property
-    def saved(self) -> list[Member]:
+    def members_to_save(self) -> list[Member]:
         """The members as a backup takes them now. A stopped database gives no dump, but its files are at rest."""
         return [Member(member.volume) if member.dumped_by in self.stopped else member for member in self.stack.members]
 
     @property
-    def basis(self) -> str:
-        """Changes whenever the plan of a backup may be outdated."""
-        return sha256(repr((self.revision, self.is_deploying, self.saved)).encode()).hexdigest()[:16]
+    def fingerprint(self) -> str:
+        """A hash of the facts on which a backup's plan rests. If it changes, a queued backup is planned again."""
+        return sha256(repr((self.revision, self.is_deploying, self.members_to_save)).encode()).hexdigest()[:16]
 
     @property
     def images(self) -> Mapping[str, str]:
-        """Those of the services that exist, by their full names."""
+        """The image of each service that exists, by its full name."""
         live = {service.name: service.spec for service in self.data.services}
         names = (spec.name for spec in self.stack.services.values())
         return {name: unaliased(image_of(live[name])) for name in names if name in live}
 
     def is_up(self, service: str) -> bool:
-        """A Swarm reports a task with a health check as running only once it is healthy."""
+        """Whether the service with this short name runs. With a health check, Swarm says so only once it is healthy."""
         live = (live for live in self.data.services if live.name == self.stack.services[service].name)
         return any(task.runs for found in live for task in self.data.tasks_of(found))
 
     def has_marks_after(self, volumes: Collection[str], time_s: float) -> bool:
-        """Whether a transfer that was created after this wall time has written any of the volumes."""
+        """Whether node labels show that a transfer created after this wall time has written any of the volumes."""
         marks = (mark for node in self.data.nodes for volume, mark in marks_on(node).items() if volume in volumes)
         return any(mark.transfer_ms > round(time_s * 1000) for mark in marks)

@@ -1,4 +1,9 @@
-"""Turns a request into a stack transfer and its plan: the parts, a drill's nodes, the space, and the notes."""
+"""Turns a request into a stack transfer and its plan: the parts, a drill's nodes, the space, and the notes.
+
+Each volume appears twice in a transfer: as a *part*, which users see, and as a `TransferItem`, which has its snapshot
+and its nodes. A *member* is a volume that belongs to the stack's sets. `controller/sets/plans.py` calls these
+functions, and measures and lists in between.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -36,7 +41,10 @@ from skep.planner.volumes.pins import linked, unmet
 from skep.planner.volumes.sites import site_of
 
 HEADROOM = 1.25
-"""Scratch data must fit this many times. A dump grows, a load writes a journal, and the live services write on."""
+"""The factor by which free space must exceed the expected scratch data.
+
+A dump grows, a load writes a journal, and the live services write on.
+"""
 
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
@@ -63,10 +71,10 @@ def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[
     return replace(stored, transfer=transfer)
 
 
-def cargo_request(
-    stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[TransferItem]
+def volumes_request(
+    stored: StoredStackTransfer, stack: CoveredStack, items: Sequence[TransferItem]
 ) -> StackVolumesRequest:
-    """The request for the inner transfer. A drill starts none, and only keeps its cargo there."""
+    """The request for the transfer of the real volumes. A drill starts none, and only keeps its items there."""
     transfer = stored.transfer
     request = stored.request
     assert request is not None
@@ -75,21 +83,21 @@ def cargo_request(
         transfer.stack,
         transfer.cluster,
         transfer.repository,
-        tuple(cargo),
-        stored.owner,
-        transfer.who,
-        transfer.why,
-        transfer.set_id or stored.owner,
-        request.node,
-        stack.policy.stop_deadline_s,
-        request.no_save or bool(request.fill),
+        tuple(items),
+        id=stored.owner,
+        who=transfer.who,
+        why=transfer.why,
+        set_id=transfer.set_id or stored.owner,  # a backup's new set gets the owner ID
+        node=request.node,
+        stop_s=stack.policy.stop_deadline_s,
+        no_save=request.no_save or bool(request.fill),
     )
 
 
-def with_cargo(
-    stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[TransferItem], backup: BackupSet | None = None
+def with_parts_and_steps(
+    stored: StoredStackTransfer, stack: CoveredStack, items: Sequence[TransferItem], backup: BackupSet | None = None
 ) -> StoredStackTransfer:
-    """Add the parts and the steps, for cargo that has its nodes."""
+    """Complete a transfer from items that have their nodes. `backup` is the set that a restore or drill reads."""
     loaders = _loaders(stack)
     sizes = {part.volume: part.size_bytes for part in backup.parts} if backup else {}
     parts = tuple(
@@ -100,39 +108,42 @@ def with_cargo(
             sizes.get(item.volume),
             node_id=item.target_id or item.home_id,
         )
-        for item in cargo
+        for item in items
     )
-    cargo = [
+    # A dump is loaded into a scratch volume first, unless the node has no real volume that a failed load could harm.
+    items = [
         replace(item, scratch=scratch_name(stored.owner, f"data{number}"))
         if backup and item.is_dump and not item.is_new
         else item
-        for number, item in enumerate(cargo)
+        for number, item in enumerate(items)
     ]
-    volumes = cargo_request(stored, stack, cargo)
+    volumes = volumes_request(stored, stack, items)
     size = sum(part.size_bytes or 0 for part in parts) if backup else None
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
     return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services)
 
 
 def _loaders(stack: CoveredStack) -> dict[str, str]:
+    """For each member, the short name of the service that dumps and loads it, or "" if its files are saved."""
     return {member.volume: member.dumped_by for member in stack.members}
 
 
 # --- Backups
 
 
-def backup_cargo(observed: StackObservation) -> list[TransferItem]:
-    """Raises RefusedError if there is none."""
-    if not observed.saved:
+def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
+    """The volumes that a backup saves. Raises RefusedError if there is none."""
+    if not observed.members_to_save:
         refusal = f"stack {observed.stack.name} has no volume that a set can hold"
         raise RefusedError("\n".join((refusal, *_outsiders(observed.stack))))
     return [
         TransferItem(member.volume, is_running=member.while_ == "running", is_dump=bool(member.dumped_by))
-        for member in observed.saved
+        for member in observed.members_to_save
     ]
 
 
 def _outsiders(stack: CoveredStack) -> Iterator[str]:
+    """Name the stack's data that is in no set, with the reasons."""
     return (f"{outsider.title} stays outside: {outsider.reason.text}" for outsider in stack.outside)
 
 
@@ -152,47 +163,58 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
         yield "it first waits until the deploy has ended"
 
 
-def dump_bytes(stored: StoredStackTransfer, last: StackTransfer | None) -> dict[str, int]:
+def dump_bytes(stored: StoredStackTransfer, last_good: StackTransfer | None) -> dict[str, int]:
     """By volume, the expected size of each dump: that of the last one, or else that of its volume."""
-    earlier = {part.volume: part.size_bytes for part in (last.parts if last else ()) if part.service}
+    last_parts = last_good.parts if last_good else ()
+    last_sizes = {part.volume: part.size_bytes for part in last_parts if part.service}
     dumps = (part.volume for part in stored.transfer.parts if part.service)
-    sizes = dict(stored.volume_bytes)
-    return {volume: earlier.get(volume) or sizes.get(volume, 0) for volume in dumps}
+    volume_sizes = dict(stored.volume_bytes)
+    return {volume: last_sizes.get(volume) or volume_sizes.get(volume, 0) for volume in dumps}
 
 
 # --- Restores and drills
 
 
-def read_cargo(request: StackTransferRequest, stack: CoveredStack, backup: BackupSet) -> list[TransferItem]:
-    """A drill reads all parts, and a restore those of the stack's present members. Raises RefusedError."""
+def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup: BackupSet) -> list[TransferItem]:
+    """The volumes that are read from a set. Raises RefusedError if there is none, or if a dump has no `load`.
+
+    A drill reads all parts, a rebuild those that it asks for, and any other restore those of the stack's present
+    members.
+    """
     loaders = _loaders(stack)
     fill = dict(request.fill)
     name = f"set {backup.id[:ID_SHOWN]}"
-    parts = [part for part in backup.parts if request.kind is DRILL or part.volume in (fill or loaders)]
+    wanted = fill or loaders
+    parts = [part for part in backup.parts if request.kind is DRILL or part.volume in wanted]
     refusals = [f"{name} has no volume {volume}" for volume in sorted(fill.keys() - {part.volume for part in parts})]
     refusals += (
         f"{name} has a dump in place of volume {part.volume}, and no service has a `load` for it. Deploy the stack "
         f"with the `x-skep` commands of {part.dumped_by} first"
         for part in parts
-        if part.is_dump and part.volume in (fill or loaders) and not loaders.get(part.volume)
+        if part.is_dump and part.volume in wanted and not loaders.get(part.volume)
     )
     if refusals or not parts:
         volumes = listing([part.volume for part in backup.parts])
         raise RefusedError("\n".join(refusals) or f"stack {stack.name} has none of the volumes of {name}: {volumes}")
-    return [_cargo_of(part, backup, fill.get(part.volume, "")) for part in parts]
+    return [_item_of(part, backup, fill.get(part.volume, "")) for part in parts]
 
 
-def _cargo_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:
-    size = part.volume_bytes or part.size_bytes
-    cargo = TransferItem(
-        part.volume, snapshot=part.snapshot, snapshot_s=backup.time_s, size_bytes=size, is_dump=part.is_dump
+def _item_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:
+    """The item that restores a part. Without `node_id`, the node that the part came from is only a preference."""
+    return TransferItem(
+        part.volume,
+        snapshot=part.snapshot,
+        snapshot_s=backup.time_s,
+        size_bytes=part.volume_bytes or part.size_bytes,
+        is_dump=part.is_dump,
+        target_id=node_id,
+        target=part.node,
     )
-    return replace(cargo, target_id=node_id, target=part.node)
 
 
-def require_missing(cargo: Sequence[TransferItem]) -> None:
-    """A rebuild overwrites nothing but its own remains."""
-    if full := [item for item in cargo if item.must_save and not item.was_partial]:
+def require_missing(items: Sequence[TransferItem]) -> None:
+    """Raise RefusedError if a target may have data. A rebuild overwrites only the partial copies of earlier tries."""
+    if full := [item for item in items if item.must_save and not item.was_partial]:
         lines = (
             f"node {item.target} may have data in volume {item.volume}, which a rebuild never replaces" for item in full
         )
@@ -210,7 +232,10 @@ def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
 
 
 def image_notes(observed: StackObservation, backup: BackupSet) -> Iterator[str]:
-    """A stopped service counts with the image of its next start, and a renamed one is known by its dump."""
+    """Name the services whose images differ from those at the time of the set.
+
+    A stopped service counts with the image of its next start, and a renamed one is known by its dump.
+    """
     services = observed.stack.services
     loaders = _loaders(observed.stack)
     then = {**backup.images}
@@ -224,12 +249,16 @@ def image_notes(observed: StackObservation, backup: BackupSet) -> Iterator[str]:
 
 
 def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str]:
-    """Digests are compared if both references have one, and otherwise the tags."""
+    """Word each difference between the set's images and those `running`, which go by the services' full names."""
     for name, image in running.items():
         tag, _, digest = image.partition("@")
         old_tag, _, old_digest = backup.images.get(name, image).partition("@")
-        if digest != old_digest if digest and old_digest else not same_image(tag, old_tag):
-            now, then = (tag, old_tag) if tag != old_tag else (image, backup.images[name])
+        has_digests = bool(digest and old_digest)
+        differs = digest != old_digest if has_digests else not same_image(tag, old_tag)
+        if differs:
+            shows_digests = tag == old_tag
+            now = image if shows_digests else tag
+            then = backup.images[name] if shows_digests else old_tag
             yield f"{name} runs {now}, but the set was taken with {then}, in revision {backup.revision}"
 
 
@@ -242,7 +271,10 @@ def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[
 
 
 def require_newest(found: Listing, chosen: BackupSet, last: StackTransfer | None) -> None:
-    """A drill must not prove an older set in place of one that is broken or gone. `last` went to this repository."""
+    """Raise RefusedError if a newer set than `chosen` is broken or gone: a drill that passed would hide that.
+
+    `last` is the last good backup, if it went to this repository.
+    """
     own = [backup for backup in sets_of(found, chosen.cluster, chosen.stack) if backup.origin == chosen.origin]
     newest = f"the newest backup of stack {chosen.stack}"
     if not own[-1].is_whole:
@@ -251,29 +283,37 @@ def require_newest(found: Listing, chosen: BackupSet, last: StackTransfer | None
         raise RefusedError(f"{newest}, of {time_text(last.set_s)}, is no longer in repository {last.repository}")
 
 
-def drill_places(
-    observed: StackObservation, cargo: Sequence[TransferItem], node_id: str = ""
+def drill_placements(
+    observed: StackObservation, items: Sequence[TransferItem], node_id: str = ""
 ) -> list[tuple[TransferItem, ...]]:
-    """The places of a drill, best first: beside the live volumes, whose nodes have the images, or on one node."""
+    """The ways to give each item of a drill a node, best first. `node_id` allows only that node.
+
+    The best is beside the live volumes, whose nodes have the images. Each other way puts all that it can on one node.
+    """
     data = observed.data
     specs = list(observed.stack.services.values())
-    nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not closed_why(node)]
+    open_nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not closed_why(node)]
 
-    def suited(volume: str) -> list[Node]:
+    def suited_nodes(volume: str) -> list[Node]:
         if node_id:
-            return [node for node in nodes if node.id == node_id]
+            return [node for node in open_nodes if node.id == node_id]
         volumes, sharers = linked(volume, specs)
-        homes = [home for name in sorted(volumes) if (home := site_of(data, name).node) and home in nodes]
-        return [*homes, *(node for node in nodes if not any(unmet(spec, node) for spec in sharers))]
+        homes = [home for name in sorted(volumes) if (home := site_of(data, name).node) and home in open_nodes]
+        return [*homes, *(node for node in open_nodes if not any(unmet(spec, node) for spec in sharers))]
 
-    choices = [suited(item.volume) for item in cargo]
+    choices = [(item, suited_nodes(item.volume)) for item in items]
     if (named := data.node(node_id)) and closed_why(named):
         raise RefusedError(f"node {named.name} {closed_why(named)}")
-    if homeless := [item.volume for item, choice in zip(cargo, choices, strict=True) if not choice]:
-        raise RefusedError(f"no node that takes jobs suits the services of {listing(homeless)}. Add --node")
-    ways = ([node if node and node in choice else choice[0] for choice in choices] for node in (None, *nodes))
-    pairs = (zip(cargo, way, strict=True) for way in ways)
-    return [*dict.fromkeys(tuple(replace(item, target_id=at.id, target=at.name) for item, at in way) for way in pairs)]
+    if unplaceable := [item.volume for item, nodes in choices if not nodes]:
+        raise RefusedError(f"no node that takes jobs suits the services of {listing(unplaceable)}. Add --node")
+
+    def placed(preferred: Node | None) -> Iterator[TransferItem]:
+        for item, nodes in choices:
+            node = preferred if preferred and preferred in nodes else nodes[0]
+            yield replace(item, target_id=node.id, target=node.name)
+
+    placements = (tuple(placed(preferred)) for preferred in (None, *open_nodes))
+    return list(dict.fromkeys(placements))
 
 
 def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
@@ -300,18 +340,23 @@ def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[st
 def scratch_bytes(stored: StoredStackTransfer) -> dict[str, int]:
     """By volume, the scratch data of a restore or drill: the fetched part, and the database that is loaded from it."""
     fetched = {step.volume for step in stored.steps if step.kind is StackStep.FETCH}
-    cargo = stored.items_by_volume
-    return {
-        part.volume: (part.size_bytes or 0) + (cargo[part.volume].size_bytes or 0) * bool(cargo[part.volume].scratch)
-        for part in stored.transfer.parts
-        if part.volume in fetched
-    }
+    items = stored.items_by_volume
+    sizes = {}
+    for part in stored.transfer.parts:
+        if part.volume in fetched:
+            item = items[part.volume]
+            loaded_bytes = (item.size_bytes or 0) if item.scratch else 0
+            sizes[part.volume] = (part.size_bytes or 0) + loaded_bytes
+    return sizes
 
 
 def check_space(
     stored: StoredStackTransfer, sizes: Mapping[str, int], free: Mapping[str, int | JobFailure]
 ) -> tuple[list[str], list[str]]:
-    """The shortages and the notes for scratch data of these `sizes`, by volume. `free` goes by node ID."""
+    """Compare scratch data of these `sizes`, by volume, with the `free` bytes, by node ID.
+
+    Returns a line for each node that lacks space, and a note for each other one.
+    """
     needs = Counter[tuple[str, str]]()
     shortages: list[str] = []
     notes: list[str] = []
@@ -322,12 +367,15 @@ def check_space(
             notes.append(f"skep has not checked the space on {name}: {room.message}")
         else:
             line = f"the scratch volumes need about {size_text(needed)} on {name}, which has {size_text(room)} free"
-            (shortages if needed > room else notes).append(line)
+            if needed > room:
+                shortages.append(line)
+            else:
+                notes.append(line)
     return shortages, notes
 
 
 def free_bytes(measure: Space | JobFailure) -> int | JobFailure:
-    """A measure as `check_space` takes it."""
+    """The free bytes that a job has measured, or else its failure."""
     return measure.free_bytes if isinstance(measure, Space) else measure
 
 
@@ -335,34 +383,35 @@ def free_bytes(measure: Space | JobFailure) -> int | JobFailure:
 
 
 def plan_view(
-    stored: StoredStackTransfer, inner: TransferPlanView | None, notes: Sequence[str], losses: Sequence[str] = ()
+    stored: StoredStackTransfer, volumes_plan: TransferPlanView | None, notes: Sequence[str], losses: Sequence[str] = ()
 ) -> StackTransferPlanView:
-    """`inner` is the plan of the transfer of the volumes. A backup's set has no ID before it starts."""
+    """The plan that users see, with that of the volume transfer merged in."""
     transfer = stored.transfer
     lines: list[str] = []
     for step in stored.steps:
-        if inner and step.kind is StackStep.VOLUMES:
-            lines += inner.steps
-        elif not (is_in_place(stored, step) and step.kind is not StackStep.FETCH):
+        if volumes_plan and step.kind is StackStep.VOLUMES:
+            lines += volumes_plan.steps
+        elif step.kind is StackStep.FETCH or not is_in_place(stored, step):  # `volumes_plan` words a load in place
             lines.append(describe_step(stored, step, in_plan=True))
     return StackTransferPlanView(
         transfer.kind,
         transfer.stack,
         transfer.cluster,
         transfer.repository,
-        "" if transfer.kind is BACKUP else transfer.set_id,
+        "" if transfer.kind is BACKUP else transfer.set_id,  # a backup's set has no ID before it starts
         transfer.set_s,
         transfer.parts,
         steps=tuple(filter(None, lines)),
-        stops=inner.stops if inner else (),
-        stop_s=inner.stop_s if inner else 0.0,
-        losses=(*(inner.losses if inner else ()), *losses),
-        notes=(*notes, *(inner.notes if inner else ())),
+        stops=volumes_plan.stops if volumes_plan else (),
+        stop_s=volumes_plan.stop_s if volumes_plan else 0.0,
+        losses=(*(volumes_plan.losses if volumes_plan else ()), *losses),
+        notes=(*notes, *(volumes_plan.notes if volumes_plan else ())),
     )
 
 
 def require_consent(stored: StoredStackTransfer, plan: StackTransferPlanView) -> None:
-    """Raise RefusedError if the plan has losses, and its request no `force`."""
-    if plan.losses and not (stored.is_rebuild or (stored.request and stored.request.force)):
+    """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's."""
+    has_consent = stored.is_rebuild or (stored.request is not None and stored.request.force)
+    if plan.losses and not has_consent:
         way = f"run `skep stack backup {plan.stack} --yes`" if plan.kind is BACKUP else "use --yes"
         raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, {way}")

@@ -1,4 +1,7 @@
-"""Finds the faults of a stack's new backup policy and commands, and says in a plan what they will do."""
+"""Finds the faults of a stack's new backup policy and commands, and says in a deploy's plan what they will do.
+
+The policy backs the stack up in *sets*. Its *members* are the volumes that a set holds; other data stays *outside*.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -55,6 +58,7 @@ def set_faults(
 def _command_faults(
     spec: WorkloadSpec, services: Mapping[str, WorkloadSpec], data: Membership
 ) -> Iterator[tuple[str, str]]:
+    """The faults of a service's `dump`, `load` and `verify`, each with the key of `x-skep` that it concerns."""
     options = origin_of(spec).options
     mounted = {mount.source for mount in spec.mounts}
     volume = options.dump_of
@@ -101,7 +105,7 @@ class SetPromise:
 def promise_of(
     stack: str, contents: StackContents, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
 ) -> SetPromise | None:
-    """None without a policy. `specs` are all workloads of the cluster."""
+    """Work out the effects of a stack's policy, or None if it has none. `specs` are all workloads of the cluster."""
     if contents.backup is None:
         return None
     data = members_of(stack, contents.backup, specs, pins)
@@ -114,19 +118,21 @@ def promise_of(
     return SetPromise(contents.backup, data, tuple(sorted(stops)), unchecked)
 
 
-def set_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
+def set_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
     """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
-    policy = promise.policy
-    members = promise.data.members
+    policy = effects.policy
+    members = effects.data.members
     if members:
         when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
         volumes = ", ".join(member.volume for member in members)
         yield f"stack {stack} is backed up to {policy.to} as one set ({volumes}), {when}. {kept_text(policy.keep)}"
-        yield from ["a set is also taken before each deploy that changes an image"] * policy.before_release
+        if policy.before_release:
+            yield "a set is also taken before each deploy that changes an image"
         yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
-        yield from (
-            _stop_notes(stack, promise, sizes) if promise.stops else ["no service stops for a backup of the stack"]
-        )
+        if effects.stops:
+            yield from _stop_notes(stack, effects, sizes)
+        else:
+            yield "no service stops for a backup of the stack"
     else:
         yield f"warning: the backup policy of stack {stack} covers no volume"
     for member in members:
@@ -134,27 +140,35 @@ def set_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None], 
             yield f"the dump of {member.dumped_by} replaces volume {member.volume}, whose other files are not saved"
         elif member.while_ == "running":
             yield f"volume {member.volume} is read while in use, so a file that changes may be saved half-written"
-    yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in promise.data.outside)
-    for name in promise.unchecked:
+    yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in effects.data.outside)
+    for name in effects.unchecked:
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
 
 
-def _stop_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None]) -> Iterator[str]:
-    """A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all."""
-    stop_s = promise.policy.stop_deadline_s
-    stopped = (m.volume for m in promise.data.members if m.while_ == "stopped")
-    cargo = [TransferItem(volume, size_bytes=sizes.get(volume)) for volume in stopped]
-    stops = f"each backup stops {listing(list(promise.stops))}, for at most {duration_text(stop_s)}"
-    if any(item.size_bytes is None for item in cargo):
+def _stop_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None]) -> Iterator[str]:
+    """Describe the stop of each backup.
+
+    A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all.
+    """
+    stop_s = effects.policy.stop_deadline_s
+    stopped = (member.volume for member in effects.data.members if member.while_ == "stopped")
+    items = [TransferItem(volume, size_bytes=sizes.get(volume)) for volume in stopped]
+    stops = f"each backup stops {listing(list(effects.stops))}, for at most {duration_text(stop_s)}"
+    if any(item.size_bytes is None for item in items):
         yield f"{stops}. `skep stack backup {stack} --dry-run` estimates the stop"
     else:
-        yield from (stops, *stop_notes(cargo, stop_s, len(promise.stops), 0.0))
+        yield from (stops, *stop_notes(items, stop_s, len(effects.stops), 0.0))
 
 
 def joining_notes(new: SetPromise, before: Sequence[WorkloadSpec]) -> Iterator[str]:
-    """The backup before a release takes the stack as it runs, so it lacks the volumes that still have a policy."""
+    """Warn about the volumes that give up their own policies to join the set.
+
+    The backup before a release takes the stack as it runs, so it lacks the volumes that still have a policy.
+    """
+    if not new.policy.before_release:
+        return
     joining = backup_policies(before).keys() & {member.volume for member in new.data.members}
-    for volume in sorted(joining) if new.policy.before_release else ():
+    for volume in sorted(joining):
         yield (
             f"warning: `before_release` covers volume {volume} only after this deploy. If that changes an image, first "
             f"run `skep volume backup {volume} --wait`"

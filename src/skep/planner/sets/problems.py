@@ -23,7 +23,7 @@ OVERDUE = {BACKUP: "BackupOverdue", DRILL: "DrillOverdue"}
 _FAILED = {BACKUP: "BackupFailed", RESTORE: "RestoreFailed", DRILL: "DrillFailed"}
 
 PLANNING_S = 120.0
-"""A due time is stored only after the jobs of its plan."""
+"""The grace period before a due time counts as overdue: it is stored only after the jobs of its plan."""
 
 
 def stack_problems(
@@ -32,26 +32,32 @@ def stack_problems(
     starts: Mapping[StackTransferKind, ScheduleStart],
     now_s: float,
 ) -> list[ProblemView]:
-    """At most one problem for each kind, since a failure explains why work is overdue."""
+    """The stack's failed and overdue transfers. `covered` is None if it has no policy.
+
+    There is at most one problem for each kind, since a failure explains why work is overdue.
+    """
     problems = []
     for kind in StackTransferKind:
         failed = failures(record, kind)
-        lasts = covered and covered.members and kind is not RESTORE
-        if failed and (lasts or abs(now_s - failed[0].ended_s) < SHOWN_S):
+        lasts_until_success = covered and covered.members and kind is not RESTORE
+        if failed and (lasts_until_success or abs(now_s - failed[0].ended_s) < SHOWN_S):
             problem = _problem(record, failed[0].cluster, kind, _FAILED[kind], f"its last {kind} failed")
             if all(transfer.release for transfer in failed):  # the problem of the held deploy covers it, while it lasts
                 problem = replace(problem, id=f"{Kind.STACK}/{record.stack}")
             problems.append(replace(problem, error=failed[0].error, since_s=failed[-1].ended_s))
-        elif covered and kind in starts and now_s >= (late_s := _overdue_s(record, kind, starts[kind], now_s)):
+        elif covered and kind in starts:
+            late_s = _overdue_s(record, kind, starts[kind], now_s)
+            if now_s < late_s:
+                continue
             last = next((transfer for transfer in record.transfers if transfer.kind is kind), None)
-            why = last.error or last.message if last and last.state is not TransferState.SUCCEEDED else ""
+            why = (last.error or last.message) if last and last.state is not TransferState.SUCCEEDED else ""
             problem = _problem(record, covered.cluster, kind, OVERDUE[kind], f"its {kind} is overdue")
             problems.append(replace(problem, error=why, since_s=late_s))
     return problems
 
 
 def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
-    """The failures that no success has followed, newest first. The drill of an older set does not count as one."""
+    """The failures that no success has followed, newest first. The drill of an older set mends no failed drill."""
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
@@ -64,8 +70,11 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
 
 
 def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
-    """Due times during the last success were skipped for it, so they do not count."""
-    last = record.last_proof if kind is DRILL else record.last_good or record.lost_backup
+    """The wall time from which a schedule is overdue.
+
+    Due times during the last success were skipped for it, so they do not count.
+    """
+    last = record.last_proof if kind is DRILL else (record.last_good or record.lost_backup)
     since_s = max(start.since_s, min(now_s, last.ended_s) if last else 0.0)
     own = (transfer for transfer in record.transfers if transfer.kind is kind)
     missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
@@ -80,7 +89,7 @@ def _problem(
     stack = record.stack
     good = record.last_good
     proof = record.last_proof
-    standing = {
+    last_success = {
         BACKUP: f"; the last good one is from {time_text(good.set_s)}" if good else "; it has no good one",
         DRILL: f"; the last one that passed was at {time_text(proof.ended_s)}" if proof else "; none has passed",
         RESTORE: "",
@@ -98,7 +107,7 @@ def _problem(
         subject=stack,
         name=stack,
         reason=reason,
-        cause=cause + standing[kind],
+        cause=cause + last_success[kind],
         cluster=cluster,
         advice=advice[kind],
         command=f"skep stack backups {stack}",
@@ -113,21 +122,26 @@ def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolic
     drilled = record.last_proof.parts if record.last_good and record.last_proof else ()
     view = replace(view, stack_backups=_summary(record), is_proven=any(part.volume == view.name for part in drilled))
     if policy:
-        error = next((failure.error for failure in failures(record, BACKUP)), "")
+        error = _last_error(record, BACKUP)
         view = replace(view, repository=policy.to, policy=policy_text(policy, now_s), backup_error=error)
     last = record.last_good or record.lost_backup
     part = next((part for part in last.parts if part.volume == view.name), None) if last else None
-    if last is None or part is None or last.cluster != view.cluster or last.set_s < view.backup_s:
+    if last is None or part is None or last.cluster != view.cluster:
         return view
+    if last.set_s < view.backup_s:
+        return view  # the volume has a newer backup of its own
     if record.lost_backup:
         return replace(view, is_backup_lost=not view.backup_s)
     size_bytes = view.size_bytes if part.service or part.size_bytes is None else part.size_bytes
     return replace(view, backup_s=last.set_s, size_bytes=size_bytes, is_backup_lost=False)
 
 
+def _last_error(record: StackTransferRecord, kind: StackTransferKind) -> str:
+    return next((failure.error for failure in failures(record, kind)), "")
+
+
 def _summary(record: StackTransferRecord) -> StackBackupSummary:
-    errors = (next((failure.error for failure in failures(record, kind)), "") for kind in (BACKUP, DRILL))
-    summary = StackBackupSummary(record.stack, record.active, next(errors), next(errors))
+    summary = StackBackupSummary(record.stack, record.active, _last_error(record, BACKUP), _last_error(record, DRILL))
     if good := record.last_good:
         summary = replace(summary, set_id=good.set_id, set_s=good.set_s)
     if good and (drill := record.last_proof):

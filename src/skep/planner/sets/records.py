@@ -1,4 +1,4 @@
-"""Keeps the document of a stack: its transfers, its last good set and its last proof."""
+"""Changes a stack's stored document: its transfers, its last good backup, and its last drill that passed."""
 
 from collections import Counter
 from dataclasses import replace
@@ -27,13 +27,16 @@ def last_due_s(document: StoredStackTransfers, kind: StackTransferKind) -> float
 
 
 def with_due(document: StoredStackTransfers, kind: StackTransferKind, due_s: float) -> StoredStackTransfers:
-    """Set `last_due_s`."""
+    """Set the latest due time of this kind that was dealt with."""
     is_drill = kind is StackTransferKind.DRILL
     return replace(document, drill_due_s=due_s) if is_drill else replace(document, backup_due_s=due_s)
 
 
 def repeated(request: StackTransferRequest, document: StoredStackTransfers) -> StackTransfer | None:
-    """The transfer that the request has had already. For a due time that is no longer kept, the newest of its kind."""
+    """Find the transfer that an earlier request with this ID or due time has made, if any.
+
+    For a due time whose transfer is no longer kept, this is the newest of its kind.
+    """
     transfers = [stored.transfer for stored in document.transfers if stored.transfer.kind is request.kind]
     if transfers and 0 < request.due_s <= last_due_s(document, request.kind):
         return next((transfer for transfer in transfers if transfer.due_s == request.due_s), transfers[0])
@@ -46,10 +49,12 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
     kept = []
     kind = new.transfer.kind
     for stored in (new, *document.transfers):
-        seen[sort := (stored.transfer.kind, stored.transfer.state)] += 1
-        if seen[sort] <= KEPT or stored.is_unfinished:
+        category = (stored.transfer.kind, stored.transfer.state)
+        seen[category] += 1
+        if seen[category] <= KEPT or stored.is_unfinished:
             kept.append(stored)
-    return with_due(replace(document, transfers=tuple(kept)), kind, max(last_due_s(document, kind), new.transfer.due_s))
+    due_s = max(last_due_s(document, kind), new.transfer.due_s)
+    return with_due(replace(document, transfers=tuple(kept)), kind, due_s)
 
 
 def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
@@ -58,18 +63,21 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     before = document.named(changed.transfer.id)
     good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
-    if not (before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED):
+    has_just_succeeded = before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED
+    if not has_just_succeeded:
         return document
     if transfer.kind is StackTransferKind.DRILL:
+        # The drill of an old set must not replace the proof of a newer one.
         proof = document.last_proof
         is_older = proof and good and transfer.set_s < min(proof.set_s, good.set_s)
         return document if is_older else replace(document, last_proof=transfer)
+    # A restore shows that its set is good too. After a rebuild, that is all that the store knows.
     is_news = transfer.kind is StackTransferKind.BACKUP or good is None or good.set_s < transfer.set_s
     return replace(document, last_good=transfer, lost_with="") if is_news else document
 
 
 def reservation_of(transfer: StackTransfer) -> Reservation:
-    """A drill needs its nodes, and no volume."""
+    """The volumes and nodes that an active transfer needs for itself. A drill needs its nodes, and no volume."""
     volumes = tuple(part.volume for part in transfer.parts if transfer.kind is not StackTransferKind.DRILL)
     nodes = tuple(dict.fromkeys(part.node_id for part in transfer.parts))
     reservation = Reservation(transfer.cluster, transfer.stack, transfer.kind, volumes, nodes, transfer.repository)
@@ -89,7 +97,7 @@ def listed_set(backup: BackupSet, repository: str) -> SetView:
 
 
 def known_sets(record: StackTransferRecord) -> list[SetView]:
-    """Only the last set is certain to have outlived the retention."""
+    """The sets that can be listed without the repository. Only the last is certain to have outlived the retention."""
     good = record.last_good
     return [SetView(good.set_id, good.set_s, good.repository, good.parts, good.size_bytes)] if good else []
 
@@ -100,9 +108,7 @@ def with_proof(view: SetView, record: StackTransferRecord) -> SetView:
     verdicts = (TransferState.SUCCEEDED, TransferState.FAILED)
     for drill in record.transfers:
         if (drill.kind, drill.set_id, drill.repository) == own and drill.state in verdicts:
-            return (
-                replace(view, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s)
-                if drill.proof
-                else view
-            )
+            if not drill.proof:
+                return view
+            return replace(view, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s)
     return view

@@ -25,14 +25,16 @@ _STEPS = {
     StackStep.ABORT: ("taking the way back", ""),
     StackStep.CLEAN: ("removing the jobs and scratch volumes", "remove the jobs and scratch volumes"),
 }
-"""For progress, and for plans."""
+"""Two texts for each step: one for its progress, and one for plans."""
 
 
 def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: bool = False) -> str:
-    """`dumping shop_db`, or a plan's sentence. That is empty for a step that plans leave out."""
+    """Word a step as progress, such as `dumping shop_db`, or for a plan. Empty for a step that plans leave out."""
     transfer = stored.transfer
     service = f"{transfer.stack}_{step.service}"
-    return _STEPS[step.kind][in_plan].format(
+    progress_text, plan_text = _STEPS[step.kind]
+    template = plan_text if in_plan else progress_text
+    return template.format(
         service=service,
         part=f"the dump of {service}" if step.service else f"volume {step.volume}",
         node=next((part.node for part in transfer.parts if part.volume == step.volume), ""),
@@ -41,7 +43,7 @@ def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: boo
 
 
 def event_of(transfer: StackTransfer) -> tuple[str, str]:
-    """The reason and message for its start or its end."""
+    """The reason and the message of the event for a transfer's start or end."""
     state = transfer.state
     reason = f"Stack{transfer.kind.title()}"
     if transfer.is_active:

@@ -1,6 +1,8 @@
 """Decides which snapshots of a stack's sets are forgotten.
 
-`restic forget` cannot decide: it would count broken sets and those of releases, and forget good ones in their place.
+A set consists of its parts, a snapshot for each volume, and of the seal, a snapshot that names them. They stay or go
+together. `restic forget` cannot decide: it would count broken sets and those of releases, and forget good ones in
+their place.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,15 +16,17 @@ from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecor
 from skep.model.transfers import TransferState
 
 _MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0
-"""A day more covers a backup that took long."""
+"""How long a user's own backup stays, whatever `keep` says. A day more covers a backup that took long."""
 
 _PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
 
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The rules for a stack. Without `keep`, only first passes and the parts of failed backups go.
+    """The rules for a stack's snapshots.
 
+    keep: without it, all sets stay. Only the parts of failed backups go, and the first passes: the drafts that a backup
+        takes while the services still run.
     spared: the IDs of sets that stay, or of any of their parts.
     transfers: those that the stack's history still has.
     """
@@ -37,7 +41,9 @@ class Retention:
 def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: StackPolicy) -> set[str]:
     """The IDs of the sets that stay because of the stack's transfers. `before` is from before the listing.
 
-    The proven set cannot wait for a drill to fail: `keep` would have forgotten it by then.
+    These are the sets of transfers that may have run during the listing, the last good one, and the last that a drill
+    has
+    proven. The proven set cannot wait for a drill to fail: `keep` would have forgotten it by then.
     """
     ended = {transfer.id for transfer in before.transfers if not transfer.is_active}
     drills = (transfer.state for transfer in now.transfers if transfer.kind is StackTransferKind.DRILL)
@@ -48,7 +54,10 @@ def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: S
 
 
 def surplus(listing: Listing, rules: Retention, now_s: float) -> list[str]:
-    """The IDs to forget, seals first. Any prefix of them is safe, and the next retention finds the rest."""
+    """The IDs of the snapshots to forget. Only those of this stack, cluster and Swarm are considered.
+
+    Seals come first. So any prefix of the list is safe, and the next retention finds the rest.
+    """
     own = rules.cluster, listing.origin, rules.stack
     sets = [backup for backup in listing.sets if (backup.cluster, backup.origin, backup.stack) == own]
     parts = [
@@ -60,16 +69,20 @@ def surplus(listing: Listing, rules: Retention, now_s: float) -> list[str]:
     sets += _unsealed({id: part for id, part in parts if id not in sealed}, rules)
     readable = sorted((backup for backup in reversed(sets) if backup.is_readable), key=lambda backup: -backup.time_s)
     kept = {backup.id for backup in _kept(readable, rules, now_s)}
-    named = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
+    kept_parts = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
+    # All snapshots of these sets stay, because no readable seal says which of them count.
     unsettled = {*rules.spared, *sealed} - {backup.id for backup in readable}
     unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
-    return [seal for backup in readable if backup.id not in kept for seal in backup.seals] + [
-        part.id for id, part in parts if part.id not in named and id not in unsettled
-    ]
+    surplus_seals = [seal for backup in readable if backup.id not in kept for seal in backup.seals]
+    surplus_parts = [part.id for set_id, part in parts if part.id not in kept_parts and set_id not in unsettled]
+    return surplus_seals + surplus_parts
 
 
 def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[BackupSet]:
-    """Parts without a seal count as a broken set, unless their backup is known to have failed: a seal can be lost."""
+    """Make a broken set of the parts without a seal, unless their backup is known not to have succeeded.
+
+    A seal can be lost, and its parts may then be the only copy. `parts` has one for each set ID.
+    """
     backups = {transfer.set_id: transfer for transfer in rules.transfers if transfer.kind is StackTransferKind.BACKUP}
     for id, part in parts.items():
         if (known := backups.get(id)) is None:
@@ -80,7 +93,12 @@ def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[Backu
 
 
 def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> Iterator[BackupSet]:
-    """A broken set or that of a release stays as long as any other would, but takes no other's place."""
+    """The sets that stay, perhaps with repeats.
+
+    The rules are applied three times: to all sets, to the whole ones, and to the whole ones that precede no release. So
+    a
+    broken set or that of a release stays as long as any other would, but takes no other's place.
+    """
     whole = [backup for backup in newest_first if backup.is_whole]
     regular = [backup for backup in whole if backup.reason is not SetReason.RELEASE]
     for candidates in (newest_first, whole, regular):
@@ -92,7 +110,10 @@ def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> 
 
 
 def _by_rules(newest_first: Sequence[BackupSet], keep: Keep) -> Iterator[BackupSet]:
-    """As in restic, a rule that is not used up also keeps the oldest."""
+    """The sets that `keep` selects: the last few, and the newest of each recent period.
+
+    As in restic, a rule that is not used up also keeps the oldest.
+    """
     yield from newest_first[: keep.last]
     for rule, form in _PERIODS.items():
         periods = {f"{datetime.fromtimestamp(backup.time_s, UTC):{form}}": backup for backup in reversed(newest_first)}

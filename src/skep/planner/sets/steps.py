@@ -1,10 +1,14 @@
 """The state machine of a stack's backup, restore or drill. `controller/sets/driver.py` observes, stores and acts.
 
+`advance` takes a stored transfer and the facts, and returns the next state or a reason to wait. A step goes from
+`waiting` through `started` and `seen` to `done`; `graphs.py` lays the steps out. After a failure, the open steps are
+replaced by ABORT, which rolls back, and CLEAN.
+
 Each state is stored before anything is done for it, and all that is done can be repeated. Three rules keep the data:
 
-- Only the *inner* transfer, an ordinary one, stops services and overwrites their volumes.
-- A copy gets a real volume only while that transfer has it marked as partial.
-- A set is sealed only after each of its parts was seen to succeed.
+- Only the *volume transfer*, an ordinary one of `planner/backups/`, stops services and overwrites their volumes.
+- A copy of a service gets a real volume only while that transfer has marked it as partial in a node label.
+- A set is sealed, and so counts as a backup, only after each of its parts was seen to succeed.
 """
 
 import math
@@ -15,7 +19,7 @@ from skep.model.durations import duration_text
 from skep.model.restic import Cause, JobFailure, JobState, Outcome, Snapshot
 from skep.model.sets import Proof, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
-from skep.planner.backups import steps as inner_steps
+from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
@@ -31,20 +35,22 @@ HEALTHY_S = 300.0
 """The longest wait for a database that should run, and does not."""
 
 LOCKED_TRIES = round(LOCKED_S / (60 + RETRY_S))
-"""Each job waits a minute for the repository's lock."""
+"""How often a job is repeated while the repository is locked. Each job waits a minute for the lock."""
 
 
 @dataclass(frozen=True, slots=True)
 class StackTransferFacts:
     """The inputs of a decision.
 
+    now_s: the wall time.
     idle_s: the time since a step began or ended, or a restic job made progress.
     jobs: those of the running steps, by their numbers. None stands for a job that does not exist.
-    sight: only if `needs_observation`, and the stack is not removed.
-    others, of_volumes: the other transfers that are active, or have something left to remove.
+    `inner`: the transfer of the real volumes, once it has started.
+    observed: the stack and its Swarm. Set only if `needs_observation`, and the stack is not removed.
+    other_stack_transfers, all_volume_transfers: those that are active, or have something left to remove.
     is_pruning: the repository's data is being repacked. A job that reads without a lock would take that for damage.
     leftovers: None while the clean-up goes on, and then a warning or "".
-    is_held: the clean-up must wait, because a copy might still write a real volume.
+    copy_may_write: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
     """
 
@@ -53,79 +59,97 @@ class StackTransferFacts:
     jobs: Mapping[int, JobState | None] = field(default_factory=dict)
     inner: StoredTransfer | None = None
     observed: StackObservation | None = None
-    is_removed: bool = False
-    others: Sequence[StoredStackTransfer] = ()
-    of_volumes: Sequence[StoredTransfer] = ()
+    is_stack_removed: bool = False
+    other_stack_transfers: Sequence[StoredStackTransfer] = ()
+    all_volume_transfers: Sequence[StoredTransfer] = ()
     is_pruning: bool = False
     leftovers: str | None = None
-    is_held: bool = False
+    copy_may_write: bool = False
     error: str = ""
 
 
-Turn = StoredStackTransfer | Wait
+Decision = StoredStackTransfer | Wait
+"""The next state, or else the reason why the present one stays."""
 
 REPLAN = Wait("planning again, because the stack has changed", STALL_S)
-"""Asks for new parts and steps."""
+"""The wait that asks the driver to plan the transfer's parts and steps again."""
 
 
 def needs_observation(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
-    """Whether a running step depends on the stack and its cluster. A restore looks at the marks around each job."""
+    """Whether the next decision depends on the stack and its Swarm, which the driver must then read.
+
+    That is never so while all steps only wait for their jobs. Until its volume transfer exists, a restore looks before
+    and after each job, for the sake of `_is_outdated`.
+    """
     kinds = {step.kind for step in stored.running}
-    is_turning = any(job is None or job.outcome for job in facts.jobs.values())
+    is_between_jobs = any(job is None or job.outcome for job in facts.jobs.values())
     if stored.transfer.kind is RESTORE or StackStep.VOLUMES in kinds:
-        return is_turning and facts.inner is None
-    return is_turning and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
+        return is_between_jobs and facts.inner is None
+    return is_between_jobs and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
 
 
-def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Turn:
-    """The next state of an active transfer."""
+def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
+    """Decide the next state of an active transfer. The first running step that has news changes it.
+
+    If none has, and no other step can start, the result is the wait with the shortest limit.
+    """
     if _is_outdated(stored, facts):
         return abandoned(stored, WENT_BACK, facts.now_s)
-    if facts.is_removed and _needs_stack(stored, facts.inner):
+    if facts.is_stack_removed and _needs_stack(stored, facts.inner):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     waits = []
     for step in stored.running:
-        turn = _turn(stored, step, facts)
-        if isinstance(turn, Wait) and facts.idle_s >= turn.limit_s:
-            turn = _step_failed(stored, step, f"gave up after {duration_text(turn.limit_s)}: {turn.why}", facts)
-        if not isinstance(turn, Wait):
-            return _launched(turn, facts)
-        waits.append(turn)
-    if (launched := _launched(stored, facts)) != stored:
-        return launched
-    return min(
-        waits, key=lambda wait: wait.limit_s, default=Wait(f"waiting for repository {stored.transfer.repository}")
-    )
+        decision = _decide_step(stored, step, facts)
+        if isinstance(decision, Wait) and facts.idle_s >= decision.limit_s:
+            error = f"gave up after {duration_text(decision.limit_s)}: {decision.why}"
+            decision = _step_failed(stored, step, error, facts)
+        if not isinstance(decision, Wait):
+            return _with_due_steps_started(decision, facts)
+        waits.append(decision)
+    started = _with_due_steps_started(stored, facts)
+    if started != stored:
+        return started
+    if not waits:  # no step runs, because `_must_wait` holds the next one back
+        return Wait(f"waiting for repository {stored.transfer.repository}")
+    return min(waits, key=lambda wait: wait.limit_s)
 
 
 def _is_outdated(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
-    """Whether the marks show that a restore has gone on since this state. It would overwrite newer data."""
+    """Whether the store has gone back in time, so that continuing this restore would overwrite newer data.
+
+    Each restore notes its time in node labels, the marks. These then show more progress than the stored state.
+    """
     if facts.inner:
         return facts.inner.is_outdated
     observed = facts.observed if stored.transfer.kind is RESTORE else None
     return observed is not None and observed.has_marks_after(stored.items_by_volume, stored.transfer.created_s)
 
 
-def _needs_stack(stored: StoredStackTransfer, inner: StoredTransfer | None) -> bool:
-    is_early = stored.has_left(StackStep.VOLUMES) and inner is None
-    return is_early or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
+def _needs_stack(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> bool:
+    """Whether a step is left that needs the stack's services. Without one, it can finish after their removal."""
+    is_before_volumes = stored.has_left(StackStep.VOLUMES) and volume_transfer is None
+    return is_before_volumes or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
 
 
-def _turn(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
+def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Decide on one running step."""
+    # The first two cases need only the store, so they advance even while the cluster cannot be observed.
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
     if step.kind is StackStep.VOLUMES and facts.inner:
-        return _follow(stored, step, facts.inner)
+        return _follow_volume_transfer(stored, step, facts.inner)
     if facts.error:
         return Wait(facts.error, STALL_S)
-    steps = {StackStep.QUEUED: _begin, StackStep.VOLUMES: _hand_over, StackStep.CLEAN: _clean}
-    return steps.get(step.kind, _watch)(stored, step, facts)
+    without_job = {StackStep.QUEUED: _begin, StackStep.VOLUMES: _before_volume_transfer, StackStep.CLEAN: _clean}
+    decide = without_job.get(step.kind, _watch_job)
+    return decide(stored, step, facts)
 
 
 # --- From step to step
 
 
 def _with(stored: StoredStackTransfer, **fields: object) -> StoredStackTransfer:
+    """Change fields of the `StackTransfer` that users see."""
     return replace(stored, transfer=replace(stored.transfer, **fields))  # type: ignore[arg-type]
 
 
@@ -141,31 +165,37 @@ def _warned(stored: StoredStackTransfer, warning: str) -> StoredStackTransfer:
     return _with(stored, warning="; ".join(filter(None, dict.fromkeys((stored.transfer.warning, warning)))))
 
 
-def _launched(stored: StoredStackTransfer, facts: StackTransferFacts) -> StoredStackTransfer:
-    """Start each step whose turn has come."""
+def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFacts) -> StoredStackTransfer:
+    """Start each step whose predecessors are done, and show the first running one as the transfer's step."""
     for step in stored.steps:
         is_due = step.state == "waiting" and all(stored.steps[number].state == "done" for number in step.after)
         if is_due and not _must_wait(stored, step, facts):
             stored = _with_step(stored, replace(step, state="started"))
-            stored = _with_result(stored, facts.now_s) if step.kind is StackStep.CLEAN else stored
+            if step.kind is StackStep.CLEAN:
+                stored = _with_result(stored, facts.now_s)
     if not (stored.running and stored.transfer.is_active):
         return stored
     return _with(stored, step=stored.running[0].kind, message=describe_step(stored, stored.running[0]))
 
 
 def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> bool:
-    """Two jobs that create a repository can damage it."""
+    """Whether a step must not start yet, although its predecessors are done."""
     if step.kind is StackStep.COPY and is_in_place(stored, step):
+        # The copy writes a real volume, which must first be marked as partial.
         return not (facts.inner and facts.inner.may_load)
-    repository = stored.transfer.repository
-    rivals = [other for other in facts.of_volumes if other.transfer.repository == repository]
     if step.kind is StackStep.INIT:
-        creating = (other.transfer.repository for other in facts.others if other.transfer.step is StackStep.INIT)
-        return repository in creating or any(other.transfer.is_active for other in rivals)
+        # Two jobs that create a repository at once can damage it, and any volume transfer may create it.
+        repository = stored.transfer.repository
+        of_stacks = (other.transfer for other in facts.other_stack_transfers)
+        of_volumes = (other.transfer for other in facts.all_volume_transfers)
+        is_being_created = any(other.repository == repository and other.step is StackStep.INIT for other in of_stacks)
+        return is_being_created or any(other.repository == repository and other.is_active for other in of_volumes)
+    # A retry that is further off than RETRY_S comes from a clock that has since been set back.
     return 0 < step.retry_s - facts.now_s <= RETRY_S
 
 
 def _with_result(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
+    """Note the result once only the clean-up is left: a backup's size, or the proof and duration of the others."""
     if stored.outcome:
         return stored
     if stored.transfer.kind is BACKUP:
@@ -177,53 +207,68 @@ def proof_of(stored: StoredStackTransfer) -> Proof:
     """What the steps of a restore or drill show, if they all succeed."""
     verified = {step.service for step in stored.steps if step.kind is StackStep.VERIFY}
     dumped = {part.service for part in stored.transfer.parts if part.service}
-    return Proof.VERIFIED if verified and dumped <= verified and not unloaded_dumps(stored) else Proof.FILES
+    are_dumps_verified = dumped <= verified and not unloaded_dumps(stored)
+    return Proof.VERIFIED if verified and are_dumps_verified else Proof.FILES
 
 
 def unloaded_dumps(stored: StoredStackTransfer) -> list[str]:
     """The volumes that have left the stack since their dumps were taken. A drill only fetches these."""
     loaded = {step.volume for step in stored.steps if step.kind is StackStep.LOAD}
-    return [volume for volume, cargo in stored.items_by_volume.items() if cargo.is_dump and volume not in loaded]
+    return [volume for volume, item in stored.items_by_volume.items() if item.is_dump and volume not in loaded]
 
 
-# --- The way back
+# --- Failures and rollbacks
 
 
 def failed(stored: StoredStackTransfer, error: str, state: TransferState = TransferState.FAILED) -> StoredStackTransfer:
-    """Give up the open steps, and add those of the way back. Retention forgets the parts that no seal names."""
+    """Fail or cancel a transfer: give up its open steps, and add ABORT and CLEAN. It stays active until these end.
+
+    A backup's snapshots need no undoing, because retention forgets the parts that no seal names.
+    """
     graph = Graph([*map(_given_up, stored.steps)])
-    graph.add(StackStep.CLEAN, [graph.add(StackStep.ABORT)])
+    abort = graph.add(StackStep.ABORT)
+    graph.add(StackStep.CLEAN, [abort])
     stored = _with(stored, error=error, failed_step=stored.transfer.step)
-    return _launched(replace(stored, outcome=state, steps=graph.steps), StackTransferFacts())
+    return _with_due_steps_started(replace(stored, outcome=state, steps=graph.steps), StackTransferFacts())
 
 
 def _given_up(step: StoredStep) -> StoredStep:
-    return replace(step, state="aborted" if step.is_running else "skipped" if step.state == "waiting" else step.state)
+    """Close an open step. An `aborted` one may have left something behind, and a `skipped` one has not begun."""
+    if step.is_running:
+        return replace(step, state="aborted")
+    return replace(step, state="skipped") if step.state == "waiting" else step
 
 
 def _step_failed(
     stored: StoredStackTransfer, step: StoredStep, error: str, facts: StackTransferFacts
 ) -> StoredStackTransfer:
-    """A clean-up fails nothing."""
+    """Fail the transfer at this step. A failed clean-up only ends it with a warning, since its work is done."""
     if step.kind is StackStep.CLEAN:
         return _ended(_warned(stored, f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind), error)
 
 
-def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
-    inner = facts.inner
-    is_restore = stored.transfer.kind is RESTORE
-    if inner and inner.transfer.is_active:
-        return Wait(inner.transfer.message)
-    stored, error = _done(_with_inner(stored, inner) if inner else stored, step), stored.transfer.error
-    if is_restore and inner and inner.transfer.state is TransferState.SUCCEEDED:
+def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Wait until the volume transfer has rolled back, and add to a restore's error how the volumes are left."""
+    volume_transfer = facts.inner
+    if volume_transfer and volume_transfer.transfer.is_active:
+        return Wait(volume_transfer.transfer.message)
+    error = stored.transfer.error
+    if volume_transfer:
+        stored = _with_volume_results(stored, volume_transfer)
+    stored = _done(stored, step)
+    if stored.transfer.kind is not RESTORE:
+        return stored
+    if volume_transfer and volume_transfer.transfer.state is TransferState.SUCCEEDED:
+        # The volumes have the restored data after all, so the restore counts as a success.
         stored = _warned(stored, f"it was too late to go back: {error}")
         return replace(_with(stored, error="", failed_step=None), outcome=None)
-    return _with(stored, error=f"{error.removesuffix('.')}. {_aftermath(inner)}") if is_restore else stored
+    return _with(stored, error=f"{error.removesuffix('.')}. {_describe_volumes(volume_transfer)}")
 
 
-def _aftermath(inner: StoredTransfer | None) -> str:
-    fills = {cargo.fill for cargo in inner.items} if inner else set()
+def _describe_volumes(volume_transfer: StoredTransfer | None) -> str:
+    """Say which data the volumes have after a failed restore. The worst case among them decides."""
+    fills = {item.fill for item in volume_transfer.items} if volume_transfer else set()
     if "partial" in fills:
         return "Volumes are left incomplete, and their services do not start on them. Run the restore again"
     if "pinned" in fills:
@@ -231,20 +276,21 @@ def _aftermath(inner: StoredTransfer | None) -> str:
     return "The volumes have their earlier data again" if "undone" in fills else "No volume was changed"
 
 
-def why_not_cancellable(stored: StoredStackTransfer, inner: StoredTransfer | None) -> str:
+def why_not_cancellable(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> str:
     """Why it is too late to cancel an active transfer, or ""."""
     if stored.has_begun(StackStep.CLEAN):
         return "it only has to clean up"
     if stored.has_begun(StackStep.SEAL):
         return "its set is complete"
-    is_restoring = inner and not inner.outcome and stored.transfer.kind is RESTORE
-    return inner_steps.why_not_cancellable(inner) if inner and is_restoring else ""
+    if stored.transfer.kind is RESTORE and volume_transfer and not volume_transfer.outcome:
+        return volume_steps.why_not_cancellable(volume_transfer)
+    return ""
 
 
 def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredStackTransfer:
     """End a transfer whose stored state cannot be trusted. Nothing more is done for it but to clean up.
 
-    Any of its steps may have run since.
+    Any of its steps may have run since. So all count as `aborted`, and the clean-up looks for the remains of each.
     """
     transfer = stored.transfer
     steps = tuple(replace(step, state="aborted") for step in stored.steps)
@@ -258,91 +304,107 @@ def _ended(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
 
 
 def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
-    """All that is kept of a transfer after its clean-up."""
+    """Reduce a transfer to its entry in the history, after its clean-up. `leftovers` is a warning, or empty."""
     return StoredStackTransfer(_warned(stored, leftovers).transfer)
 
 
 # --- Steps without jobs
 
 
-def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
+def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Leave the queue once nothing is in the way, and note the revision and the images that run."""
     observed = facts.observed
     transfer = stored.transfer
     assert observed is not None
     if transfer.kind is DRILL and facts.is_pruning:
         return Wait(f"waiting until repository {transfer.repository} is pruned")
-    is_backup = transfer.kind is BACKUP
-    if wait := _before_backup(stored, observed, facts.now_s) if is_backup else _earlier_writer(stored, facts.others):
+    if transfer.kind is BACKUP:
+        wait = _wait_before_backup(stored, observed, facts.now_s)
+    else:
+        wait = _wait_for_earlier_copy(stored, facts.other_stack_transfers)
+    if wait:
         return wait
     stored = replace(stored, begun_s=facts.now_s, revision=observed.revision, images=tuple(observed.images.items()))
-    return _done(_with(stored, set_s=facts.now_s) if transfer.kind is BACKUP else stored, step)
+    if transfer.kind is BACKUP:
+        stored = _with(stored, set_s=facts.now_s)
+    return _done(stored, step)
 
 
-def _before_backup(stored: StoredStackTransfer, observed: StackObservation, now_s: float) -> Wait | None:
-    """A deploy that never ends must not keep the stack from being backed up."""
+def _wait_before_backup(stored: StoredStackTransfer, observed: StackObservation, now_s: float) -> Wait | None:
+    """What a backup waits for, if anything: the end of a deploy, a new plan, or a healthy database to dump."""
     transfer = stored.transfer
-    if observed.is_deploying and not transfer.release and now_s - transfer.created_s < WAIT_S:
+    # A deploy that never ends must not keep the stack from being backed up.
+    has_waited_enough = now_s - transfer.created_s >= WAIT_S
+    # The backup before a release never waits, because that deploy waits for it.
+    if observed.is_deploying and not transfer.release and not has_waited_enough:
         return Wait(f"waiting until the deploy of stack {transfer.stack} has ended")
-    if stored.basis != observed.basis:
+    if stored.basis != observed.fingerprint:
         return REPLAN
     if down := [part.service for part in transfer.parts if part.service and not observed.is_up(part.service)]:
         name = observed.stack.services[down[0]].name
-        way = f"To save its files instead, run `skep workload stop {name}`"
-        return Wait(f"the dump needs {name}, which does not run or is not healthy. {way}", HEALTHY_S)
+        advice = f"To save its files instead, run `skep workload stop {name}`"
+        return Wait(f"the dump needs {name}, which does not run or is not healthy. {advice}", HEALTHY_S)
     return None
 
 
-def _earlier_writer(stored: StoredStackTransfer, others: Sequence[StoredStackTransfer]) -> Wait | None:
-    """A copy that was given up may still write its volume, for as long as its node is cut off."""
-    targets = {(part.volume, part.node_id) for part in stored.transfer.parts if stored.transfer.kind is RESTORE}
-    for other in (other for other in others if other.outcome):
-        for step in (step for step in writers(other) if (step.volume, step.node) in targets):
-            return Wait(f"waiting until job {job_name(other, step)} has certainly ended", END_S)
+def _wait_for_earlier_copy(stored: StoredStackTransfer, others: Sequence[StoredStackTransfer]) -> Wait | None:
+    """Hold a restore while the copy of a failed one may still write a target volume, as when its node is cut off."""
+    if stored.transfer.kind is not RESTORE:
+        return None
+    targets = {(part.volume, part.node_id) for part in stored.transfer.parts}
+    given_up = (other for other in others if other.outcome)
+    for other in given_up:
+        for step in writers(other):
+            if (step.volume, step.node) in targets:
+                return Wait(f"waiting until job {job_name(other, step)} has certainly ended", END_S)
     return None
 
 
-def _hand_over(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
-    """The last checks before the inner transfer starts."""
+def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Make the last checks before the real volumes are touched. After a wait, the driver starts their transfer."""
     observed = facts.observed
     transfer = stored.transfer
-    refusal = facts.jobs.get(step.number)
+    refusal = facts.jobs.get(step.number)  # the step has no job; the driver reports a refused start in its place
     assert observed is not None
     if refusal and isinstance(refusal.outcome, JobFailure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
-    loaded = {
-        f"{transfer.stack}_{part.service}" for part in transfer.parts if stored.items_by_volume[part.volume].scratch
-    }
-    for name in (name for name, image in stored.images if name in loaded and observed.images.get(name, image) != image):
-        return _step_failed(stored, step, f"{name} got another image while its dump was loaded", facts)
+    # The files that one version of a database has made from a dump may not suit another version.
+    items = stored.items_by_volume
+    loaded = {f"{transfer.stack}_{part.service}" for part in transfer.parts if items[part.volume].scratch}
+    for name, image in stored.images:
+        if name in loaded and observed.images.get(name, image) != image:
+            return _step_failed(stored, step, f"{name} got another image while its dump was loaded", facts)
     return Wait(describe_step(stored, step), STALL_S)
 
 
-def _follow(stored: StoredStackTransfer, step: StoredStep, inner: StoredTransfer) -> Turn:
-    """The inner transfer has its own limits."""
-    if inner.outcome:
-        return failed(_with(stored, step=step.kind), inner.transfer.error, inner.outcome)
-    return Wait(inner.transfer.message) if inner.transfer.is_active else _done(_with_inner(stored, inner), step)
+def _follow_volume_transfer(stored: StoredStackTransfer, step: StoredStep, volume_transfer: StoredTransfer) -> Decision:
+    """Wait for the volume transfer, and fail if it fails. The wait has no limit, because that transfer has its own."""
+    if volume_transfer.outcome:
+        return failed(_with(stored, step=step.kind), volume_transfer.transfer.error, volume_transfer.outcome)
+    if volume_transfer.transfer.is_active:
+        return Wait(volume_transfer.transfer.message)
+    return _done(_with_volume_results(stored, volume_transfer), step)
 
 
-def _with_inner(stored: StoredStackTransfer, inner: StoredTransfer) -> StoredStackTransfer:
-    for cargo in inner.items:
-        stored = _with_cargo(stored, cargo)
-    stored = _with(
-        stored, services=inner.transfer.services, outage_s=inner.transfer.outage_s, undo=undo_commands(inner)
-    )
-    return stored if inner.transfer.warning in stored.transfer.warning else _warned(stored, inner.transfer.warning)
+def _with_volume_results(stored: StoredStackTransfer, volume_transfer: StoredTransfer) -> StoredStackTransfer:
+    """Take over the results of the ended volume transfer: its snapshots, outage, undo commands and warning."""
+    for item in volume_transfer.items:
+        stored = _with_item(stored, item)
+    result = volume_transfer.transfer
+    stored = _with(stored, services=result.services, outage_s=result.outage_s, undo=undo_commands(volume_transfer))
+    return stored if result.warning in stored.transfer.warning else _warned(stored, result.warning)
 
 
-def _with_cargo(stored: StoredStackTransfer, cargo: TransferItem) -> StoredStackTransfer:
-    """A snapshot of overwritten data counts from the first write on."""
+def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTransfer:
+    """Store the new state of one volume, and show it in the transfer's part."""
     assert stored.volumes is not None
     parts = {part.volume: part for part in stored.transfer.parts}
     if stored.transfer.kind is BACKUP:
-        parts[cargo.volume] = replace(parts[cargo.volume], size_bytes=cargo.size_bytes)
-    elif cargo.fill and cargo.volume in parts:
-        parts[cargo.volume] = replace(parts[cargo.volume], saved_snapshot=cargo.saved)
-    volumes = replace(stored.volumes, cargo=tuple((stored.items_by_volume | {cargo.volume: cargo}).values()))
-    return _with(replace(stored, volumes=volumes), parts=tuple(parts.values()))
+        parts[item.volume] = replace(parts[item.volume], size_bytes=item.size_bytes)
+    elif item.fill and item.volume in parts:  # the snapshot of overwritten data counts from the first write on
+        parts[item.volume] = replace(parts[item.volume], saved_snapshot=item.saved)
+    items = stored.items_by_volume | {item.volume: item}
+    return _with(replace(stored, volumes=stored.volumes.with_items(items.values())), parts=tuple(parts.values()))
 
 
 def is_loaded(stored: StoredStackTransfer) -> bool:
@@ -350,18 +412,25 @@ def is_loaded(stored: StoredStackTransfer) -> bool:
     return not stored.outcome and not stored.has_left(StackStep.FINISH)
 
 
-def holds_deploys(stored: StoredStackTransfer, inner: StoredTransfer | None, *, is_rollback: bool) -> bool:
-    """A release would break a dump off, and a restore would take its migration back. No dump delays a rollback."""
+def holds_deploys(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None, *, is_rollback: bool) -> bool:
+    """Whether a deploy of the stack must wait for this active transfer."""
     if stored.transfer.kind is not RESTORE:
+        # A release would break a dump off. But no dump delays a rollback.
         return not is_rollback and any(step.kind is StackStep.DUMP for step in stored.running)
-    return stored.has_left(StackStep.VOLUMES) and (inner is None or TransferStep.START in inner.steps)
+    # A restore would undo the migration of a release, until it starts the services again.
+    is_before_start = volume_transfer is None or TransferStep.START in volume_transfer.steps
+    return stored.has_left(StackStep.VOLUMES) and is_before_start
 
 
-def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
-    """The services of a rebuilt stack do not wait for the clean-up."""
+def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """End the transfer when its clean-up is done.
+
+    In two cases it ends first, and the driver cleans up afterwards: if a copy on a real volume has not certainly ended,
+    and in a rebuild, whose services should not wait.
+    """
     if facts.leftovers is not None:
         return cleaned(_ended(stored, facts.now_s), facts.leftovers)
-    if facts.is_held or stored.is_rebuild:
+    if facts.copy_may_write or stored.is_rebuild:
         return _ended(stored, facts.now_s)
     return Wait(describe_step(stored, step), STALL_S)
 
@@ -369,29 +438,34 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
 # --- Steps with jobs
 
 
-def _watch(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
-    """A job that has vanished is not created again: a second load would add to the first."""
+def _watch_job(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Decide on a step by the state of its job."""
     job = facts.jobs.get(step.number)
     message = describe_step(stored, step)
     if job is None:
-        removed = f"job {job_name(stored, step)} was removed"
-        return _step_failed(stored, step, removed, facts) if step.state == "seen" else Wait(message, STALL_S)
+        if step.state == "seen":
+            # A job that has vanished is not created again: a second load would add to the first.
+            return _step_failed(stored, step, f"job {job_name(stored, step)} was removed", facts)
+        return Wait(message, STALL_S)  # the driver creates it
     if isinstance(job.outcome, JobFailure):
         return _after_failure(stored, step, job.outcome, facts)
     if job.outcome:
         return _after_success(stored, step, job.outcome, facts)
     if step.state != "seen":
         return _with_step(stored, replace(step, state="seen"))
-    limit_s = STALL_S if step.kind in RESTIC_STEPS else math.inf
+    limit_s = STALL_S if step.kind in RESTIC_STEPS else math.inf  # `app_outcomes.py` has the limits of the others
     return Wait(f"{message}: {job.detail}" if job.detail else message, limit_s)
 
 
-def _after_success(stored: StoredStackTransfer, step: StoredStep, outcome: Outcome, facts: StackTransferFacts) -> Turn:
+def _after_success(
+    stored: StoredStackTransfer, step: StoredStep, outcome: Outcome, facts: StackTransferFacts
+) -> Decision:
+    """Finish a step whose job has succeeded. The snapshot of a dump is noted for the seal, unless it is empty."""
     if isinstance(outcome, Snapshot):
         if not outcome.size_bytes:
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
-        cargo = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
-        stored = _with_cargo(stored, cargo)
+        item = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
+        stored = _with_item(stored, item)
     if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
         stored = _warned(stored, "the stack got other images during the backup, so its files may be from after that")
     return _done(stored, step)
@@ -399,16 +473,18 @@ def _after_success(stored: StoredStackTransfer, step: StoredStep, outcome: Outco
 
 def _after_failure(
     stored: StoredStackTransfer, step: StoredStep, failure: JobFailure, facts: StackTransferFacts
-) -> Turn:
+) -> Decision:
+    """Repeat a step whose job has failed for a reason that can be mended. Otherwise fail the transfer."""
     cause = failure.cause
-    again = replace(step, state="waiting", tries=step.tries + 1)
+    retry = replace(step, state="waiting", tries=step.tries + 1)
     is_first_write = step.kind is StackStep.SAVE and not stored.has_begun(StackStep.INIT, StackStep.VOLUMES)
     if cause is Cause.NO_REPOSITORY and is_first_write:
+        # The first backup creates the repository. A later step does not, since the earlier parts would be missing.
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)
-        return _with_step(replace(stored, steps=(*stored.steps, init)), replace(again, after=(init.number,)))
+        return _with_step(replace(stored, steps=(*stored.steps, init)), replace(retry, after=(init.number,)))
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind is StackStep.SEAL and step.node:
-        return _with_step(stored, replace(again, node=""))
+        return _with_step(stored, replace(retry, node=""))  # a seal reads no volume, so any node can write it
     if cause is Cause.LOCKED and step.kind in (StackStep.SAVE, StackStep.SEAL) and step.tries < LOCKED_TRIES:
-        return _with_step(stored, replace(again, retry_s=facts.now_s + RETRY_S))
+        return _with_step(stored, replace(retry, retry_s=facts.now_s + RETRY_S))
     context = f"{describe_step(stored, step)}: " if step.kind in RESTIC_STEPS else ""
     return _step_failed(stored, step, context + failure.message, facts)
