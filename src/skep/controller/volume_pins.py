@@ -1,4 +1,12 @@
-"""Stores where volumes live, and keeps the nodes' labels in step with that (model/volumes.py)."""
+"""Stores on which node each local volume of a Swarm lives, and keeps the nodes' labels in step with that.
+
+A *pin* is a label on the volume's node, and a constraint on that label in each service that mounts the volume
+(`model/volumes.py`). Without it, Swarm could start a database on another node, with an empty volume. `planner/volumes/`
+decides.
+
+A workload's reconcile calls `Pins.plan`, which changes nothing, and then `Pins.carry_out`, before it sends the service.
+Commands and transfers move a pin with `Pins.change`.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -69,7 +77,7 @@ TRIES = 5
 
 @dataclass(frozen=True, slots=True)
 class VolumeUser:
-    """A workload on a reachable Swarm.
+    """A workload whose volumes may need pins, on a Swarm that responds.
 
     service: the spec of its service, or empty while that may not be sent.
     fingerprint: that of the spec. Empty for a job or a release that was sent, whose service may never show it.
@@ -88,23 +96,26 @@ class VolumeUser:
 
 @dataclass(frozen=True, slots=True)
 class PinPlan:
-    """A service's pins. They hold once the `changes` are made: each volume's next record, or None to release it.
+    """A service's pins, and the changes that must be made before they are true.
 
-    turns: the volumes whose labels must be closed or opened, each with its node.
+    changes: each volume's next record, or None to release it.
+    toggles: the volumes whose labels must be closed or opened, each with its node. A closed label lets no task start.
     unsearched: a new volume whose repository must be asked for backups first.
     """
 
     pins: ServicePins
     changes: Mapping[str, Pin | None] = field(default_factory=dict)
-    turns: Sequence[tuple[str, Node]] = ()
+    toggles: Sequence[tuple[str, Node]] = ()
     unsearched: NewVolume | None = None
 
 
 class Pins:
-    """The pins of all Swarms. `shared` are the clusters whose volumes lie on a shared file system.
+    """Reads and changes the pins of all Swarms.
 
-    `engine_of` returns a node's own engine if skep knows a way to it, and `machine_of` its member of a group, or "".
-    `search` starts to look for the backups of a new volume.
+    shared: the clusters whose volumes lie on a shared file system, and so need no pins.
+    engine_of: returns a node's own engine, if skep knows a way to it.
+    machine_of: returns a node's member of a group, or "".
+    search: starts to look for the backups of a new volume.
     """
 
     def __init__(
@@ -132,40 +143,48 @@ class Pins:
 
     async def stored(self, cluster: str) -> dict[str, Pin]:
         """The cluster's records, by volume. This calls no engine."""
-        pins = (decode(Pin, one.value) for one in await self._store.list(pin_path(cluster)))
+        pins = (decode(Pin, entry.value) for entry in await self._store.list(pin_path(cluster)))
         return {pin.volume: pin for pin in pins}
 
     async def read(
         self, cluster: str, manager: Engine, volumes: Collection[str] | None = None, names: Collection[str] = ()
     ) -> SwarmData:
-        """The whole Swarm, for `planner/volumes/sites.py`. With `volumes`, only their services' tasks are listed.
+        """Read the Swarm and its stored pins, for `planner/volumes/sites.py`.
 
-        `names` adds other services. restic's jobs are left out: they mount a volume also where it does not live.
+        With `volumes`, only the tasks of their services, and of the services `names`, are listed. restic's jobs are
+        left
+        out: they mount a volume also where it does not live.
         """
-        services = [one for one in await manager.services() if HELPER_LABEL not in one.labels]
+        services = [service for service in await manager.services() if HELPER_LABEL not in service.labels]
         if volumes is None:
             tasks = await manager.tasks({})
         else:
-            users = [one.id for one in services if one.name in names or {*local_volumes(one.spec)} & {*volumes}]
+            users = [
+                service.id
+                for service in services
+                if service.name in names or {*local_volumes(service.spec)} & {*volumes}
+            ]
             tasks = await manager.tasks({"service": users}) if users else ()
         return SwarmData(await manager.nodes(), services, tasks, await self.stored(cluster))
 
     async def sites(self, cluster: str, data: SwarmData) -> tuple[VolumeSite, ...]:
         """Where the volumes of a whole Swarm live."""
         specs = await self.declared(cluster)
-        named = {mount.source for one in specs for mount in one.mounts if is_local(mount)}
+        named = {mount.source for spec in specs for mount in spec.mounts if is_local(mount)}
         found = sites(data, disposable=named.difference(*map(kept_volumes, specs)))
-        return tuple(one for one in found if cluster not in self.shared or one.volume in data.pins)
+        return tuple(site for site in found if cluster not in self.shared or site.volume in data.pins)
 
     async def declared(self, cluster: str) -> list[WorkloadSpec]:
         """The cluster's workloads with mounts, including services that their stack has yet to deploy."""
-        documents = [one for one in await self._catalog.list() if not (one.removed or one.fault)]
-        specs = {one.key.name: spec_of(one.spec) for one in documents if one.key.kind is Kind.WORKLOAD}
-        for stack in (one for one in documents if one.key.kind is Kind.STACK):
+        documents = [document for document in await self._catalog.list() if not (document.removed or document.fault)]
+        specs = {
+            document.key.name: spec_of(document.spec) for document in documents if document.key.kind is Kind.WORKLOAD
+        }
+        for stack in (document for document in documents if document.key.kind is Kind.STACK):
             place = getattr(spec_of(stack.spec), "cluster", "") or cluster
-            specs |= {one.name: one for one in wanted_workloads(stack.spec, place).values()}
-        workloads = (one for one in specs.values() if isinstance(one, WorkloadSpec))
-        return [one for one in workloads if one.mounts and one.cluster in ("", cluster)]
+            specs |= {spec.name: spec for spec in wanted_workloads(stack.spec, place).values()}
+        workloads = (spec for spec in specs.values() if isinstance(spec, WorkloadSpec))
+        return [spec for spec in workloads if spec.mounts and spec.cluster in ("", cluster)]
 
     async def set_policies(self, cluster: str) -> dict[str, tuple[str, StackPolicy]]:
         """The stack and the policy of each declared volume that belongs to a set.
@@ -175,7 +194,10 @@ class Pins:
         stacks = {
             stack.key.name: policy for stack in await self._catalog.list(Kind.STACK) if (policy := policy_of(stack))
         }
-        specs, pins = (await self.declared(cluster), await self.stored(cluster)) if stacks else ([], {})
+        if not stacks:
+            return {}
+        specs = await self.declared(cluster)
+        pins = await self.stored(cluster)
         return {
             member.volume: (stack, replace(policy, while_="stopped" if member.dumped_by else member.while_))
             for stack, policy in stacks.items()
@@ -188,14 +210,18 @@ class Pins:
         return {**of_sets, **backup_policies(specs)}
 
     async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> VolumePresence:
-        """Ask the nodes' own engines, since a manager sees only its own volumes."""
+        """Find out which nodes have the volume. This asks their own engines, since a manager sees only its own."""
         asked = [node for node in nodes if node.state != "down"]
         answers = await asyncio.gather(*(self._volumes_of(cluster, node) for node in asked))
-        listed = {node.id: one for node, one in zip(asked, answers, strict=True) if isinstance(one, dict)}
+        listed = {node.id: answer for node, answer in zip(asked, answers, strict=True) if isinstance(answer, dict)}
         return VolumePresence(
             has=frozenset(id for id, volumes in listed.items() if volume in volumes),
             lacks=frozenset(id for id, volumes in listed.items() if volume not in volumes),
-            errors={node.id: one for node, one in zip(asked, answers, strict=True) if one and isinstance(one, str)},
+            errors={
+                node.id: answer
+                for node, answer in zip(asked, answers, strict=True)
+                if answer and isinstance(answer, str)
+            },
             remote=any(_is_remote(volumes[volume]) for volumes in listed.values() if volume in volumes),
         )
 
@@ -204,14 +230,14 @@ class Pins:
         try:
             async with asyncio.timeout(LOOK_S):
                 engine = await self._engine_of(cluster, node)
-                return {one.name: one for one in await engine.volumes({})} if engine else ""
+                return {volume.name: volume for volume in await engine.volumes({})} if engine else ""
         except (SkepError, TimeoutError) as error:
             return str(error) or f"no response within {LOOK_S:g} s"
 
     # --- Writing
 
     def lock(self, cluster: str) -> asyncio.Lock:
-        """Hold this from `read` to the last `change`."""
+        """The lock of a cluster's pins. Hold it from `read` to the last `change`."""
         return self._locks[cluster]
 
     async def change(self, cluster: str, manager: Engine, volume: str, pin: Pin | None) -> None:
@@ -221,7 +247,8 @@ class Pins:
         skep follows the new label, or restores the old one.
         """
         node_id = pin.node_id if pin and pin.labelled else ""
-        for node in sorted(await manager.nodes(), key=lambda one: one.id == node_id):
+        # The new node comes last, so that two nodes never have the label at once.
+        for node in sorted(await manager.nodes(), key=lambda candidate: candidate.id == node_id):
             if (volume in volumes_on(node)) != (node.id == node_id):
                 await _relabel(manager, node, volume, is_pinned=node.id == node_id)
         await self._record(cluster, volume, pin)
@@ -247,15 +274,16 @@ class Pins:
         try:
             own = await self._read_own(user)
             if not await self._has_work(user, own):
-                return await self._outcome(user, own, {})
+                return await self._plan_after(user, own, {})
             return await self._decide(user, await self.read(user.cluster, user.manager))
         except (UnavailableError, NotFoundError) as error:
             return PinPlan(ServicePins.unknown(self._kept(user), str(error)))
 
     async def carry_out(self, user: VolumeUser, plan: PinPlan) -> None:
         """Make the plan's changes. They are decided again under the lock, because services share volumes and nodes."""
-        for node in {node.id: node for _, node in plan.turns}.values():
-            values = {v: PINNED if is_closed(node, v) else CLOSED for v, one in plan.turns if one.id == node.id}
+        for node in {node.id: node for _, node in plan.toggles}.values():
+            volumes = [volume for volume, labelled in plan.toggles if labelled.id == node.id]
+            values = {volume: PINNED if is_closed(node, volume) else CLOSED for volume in volumes}
             with suppress(ConflictError):  # the node may have returned, so the next reconcile decides again
                 labels = {**node.labels, **{PIN_LABEL + volume: value for volume, value in values.items()}}
                 await user.manager.update_node(node.id, node.version, labels=labels)
@@ -272,6 +300,7 @@ class Pins:
             raise NotReadyError("the pins of its volumes have just changed")
 
     async def _change_own(self, user: VolumeUser, data: SwarmData, volume: str, pin: Pin | None) -> None:
+        """Make one change of a workload's plan. If no label has to be set or removed, this only writes the record."""
         node = data.node(pin.node_id) if pin else None
         sets_label = pin is not None and pin.labelled and node is not None and volume not in volumes_on(node)
         if not sets_label and pin is not None:
@@ -284,23 +313,27 @@ class Pins:
         )
 
     def _kept(self, user: VolumeUser) -> tuple[str, ...]:
+        """The workload's volumes that may get pins."""
         return () if user.cluster in self.shared else kept_volumes(user.spec)
 
     async def _read_own(self, user: VolumeUser) -> SwarmData:
-        """Only the workload's own service. In a round, this shares the calls of its observation."""
+        """Read the nodes, but only the workload's own service and pins.
+
+        When many workloads are reconciled together, this shares the calls of their observation.
+        """
         manager = user.manager
         name = user.spec.name
         live = (await service_pages.services_of(manager, name)).get(name)
         tasks = await service_pages.tasks_of(manager, live) if live else ()
         nodes = await (service_pages.nodes_of(manager, live) if live else manager.nodes())
         stored = [await self._store.get(pin_path(user.cluster, m.source)) for m in user.spec.mounts if is_local(m)]
-        pins = (decode(Pin, one.value) for one in stored if one)
+        pins = (decode(Pin, entry.value) for entry in stored if entry)
         return SwarmData(nodes, [live] if live else [], tasks, {pin.volume: pin for pin in pins})
 
     async def _has_work(self, user: VolumeUser, own: SwarmData) -> bool:
-        """Whether a record or label may have to change."""
+        """Whether a record or label may have to change. Only then is the whole Swarm read."""
         kept = self._kept(user)
-        if own.pins.keys() - set(kept) or _turns(own, kept):
+        if own.pins.keys() - set(kept) or _labels_to_toggle(own, kept):
             return True
         for site in (site_of(own, volume) for volume in kept):
             pin = site.pin and await self._with_machine(user.cluster, site.pin)
@@ -311,9 +344,11 @@ class Pins:
         return False
 
     async def _decide(self, user: VolumeUser, data: SwarmData) -> PinPlan:
-        specs = [user.spec, *(one for one in await self.declared(user.cluster) if one.name != user.spec.name)]
-        changes: dict[str, Pin | None] = dict.fromkeys(self._needless(user, data, specs))
-        for volume in sorted(self._kept(user), key=lambda one: site_of(data, one).pin is None):
+        """Plan the workload's pins from the whole Swarm. The first volume that must wait holds the workload."""
+        specs = [user.spec, *(spec for spec in await self.declared(user.cluster) if spec.name != user.spec.name)]
+        changes: dict[str, Pin | None] = dict.fromkeys(self._unneeded_pins(user, data, specs))
+        # Volumes that have a node come first, since the new ones must join them there.
+        for volume in sorted(self._kept(user), key=lambda name: site_of(data, name).pin is None):
             pin = await self._next_pin(user, _after(data, changes), volume, specs)
             if isinstance(pin, VolumeTrouble):
                 return PinPlan(ServicePins(self._kept(user), trouble=pin, hold=pin.cause), changes)
@@ -324,18 +359,23 @@ class Pins:
             node = data.node(pin.node_id) if pin and pin.labelled else None
             if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
                 changes[volume] = pin
-        return replace(await self._outcome(user, data, changes), turns=_turns(data, self._kept(user)))
+        return replace(await self._plan_after(user, data, changes), toggles=_labels_to_toggle(data, self._kept(user)))
 
-    def _needless(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
+    def _unneeded_pins(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
         """The workload's volumes that have become disposable. Their labels stay until no service depends on them."""
         needed = {volume for service in data.services for volume in pins_of(service.spec)}
-        needed.update(*map(kept_volumes, () if user.cluster in self.shared else specs))
+        if user.cluster not in self.shared:
+            needed.update(*map(kept_volumes, specs))
         return sorted({mount.source for mount in user.spec.mounts}.intersection(data.pins) - needed)
 
     async def _next_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
     ) -> Pin | VolumeTrouble | NewVolume | None:
-        is_deploy = _is_deploy(user, data) and any(volume in pinned_by(one) for one in specs)
+        """The record that a volume should have, or None for no record. Or else the reason why its service waits.
+
+        That is a `VolumeTrouble` if no node can be chosen, and a `NewVolume` if its backups are unknown or unrestored.
+        """
+        is_deploy = _is_deploy(user, data) and any(volume in pinned_by(spec) for spec in specs)
         stored = data.pins.get(volume)
         if is_deploy and stored and stored.exempt == "split":
             data = _after(data, {volume: None})  # its writers may have come together since
@@ -346,26 +386,33 @@ class Pins:
             if not is_deploy or site.state is VolumeState.LOST or (had_replicas and _is_stopped(user)):
                 return None
             found = await self._first_pin(user, data, volume, specs)
-            # An open place holds only a service that starts. Of several replicas, the one that stays shows the node.
+            # An unknown node holds only a service that starts. Of several replicas, the one that stays shows the node.
             return None if isinstance(found, VolumeTrouble) and (had_replicas or _is_stopped(user)) else found
-        if (node := successor(data, site)) and await self._has_kept(user.cluster, volume, node):
-            to, by = ("", "") if pin.strayed_to == node.hostname else (pin.strayed_to, pin.strayed_by)
-            pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to=to, strayed_by=by)
+        if (node := successor(data, site)) and await self._has_kept_data(user.cluster, volume, node):
+            # The machine has joined again as a new node. A service that seemed to stray to it has never left its data.
+            if pin.strayed_to == node.hostname:
+                pin = replace(pin, strayed_to="", strayed_by="")
+            rejoined = pin_to(volume, node, labelled=pin.labelled)
+            pin = replace(rejoined, strayed_to=pin.strayed_to, strayed_by=pin.strayed_by)
         elif site.node and not stored and not pin.labelled:
             is_remote = (await self.look_for(user.cluster, volume, [site.node])).remote
             pin = replace(pin, exempt="remote") if is_remote else pin
         return replace(pin, labelled=True) if is_deploy and not (pin.exempt or pin.strayed_to) else pin
 
-    async def _has_kept(self, cluster: str, volume: str, node: Node) -> bool:
+    async def _has_kept_data(self, cluster: str, volume: str, node: Node) -> bool:
         """Whether a machine that has joined again has its data. A restore creates the volume before it is whole."""
         seen = await self.look_for(cluster, volume, [node])
         record = self.transfers.of(cluster, volume)
         is_target = self.transfers.target_id(cluster, volume) == node.id
-        return bool(seen.has) and not is_target and all(one.node_id != node.id for one in record.old_copies)
+        return bool(seen.has) and not is_target and all(copy.node_id != node.id for copy in record.old_copies)
 
     async def _first_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
     ) -> Pin | VolumeTrouble | NewVolume:
+        """Choose the node of a volume without a pin. The results are as in `_next_pin`.
+
+        A node with an old copy does not count. A volume that would start empty first has its repository searched.
+        """
         old = old_copies_by_node(self.transfers.document(user.cluster, volume), data.nodes)
         data = replace(data, nodes=[node for node in data.nodes if node.id not in old])
         seen = await self.look_for(user.cluster, volume, data.nodes)
@@ -387,11 +434,12 @@ class Pins:
                 return new
         return pin_to(volume, found, labelled=True)
 
-    async def _outcome(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
+    async def _plan_after(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
+        """The plan that makes these changes, with the pins and the status that the service has after them."""
         if user.cluster in self.shared:
             return PinPlan(ServicePins(), changes)
         data = _after(data, changes)
-        live = next((one for one in data.services if one.name == user.spec.name), None)
+        live = next((service for service in data.services if service.name == user.spec.name), None)
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
         pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes))
         documents = (self.transfers.document(user.cluster, mount.source) for mount in user.spec.mounts)
@@ -401,13 +449,16 @@ class Pins:
         return PinPlan(replace(pins, trouble=pins.trouble or warning), changes)
 
 
-def _turns(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:
+def _labels_to_toggle(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:
+    """The labels of these volumes that are open and must be closed, or the reverse."""
     labelled = ((volume, node) for node in data.nodes for volume in volumes_on(node) if volume in volumes)
-    return [(v, node) for v, node in labelled if is_closed(node, v) != must_be_closed(data, v, node)]
+    return [
+        (volume, node) for volume, node in labelled if is_closed(node, volume) != must_be_closed(data, volume, node)
+    ]
 
 
 def _is_remote(volume: Volume) -> bool:
-    """A stack file does not say this of an external volume."""
+    """Whether the volume's data is not on its node's disk. A stack file does not say this of an external volume."""
     return not is_on_disk(volume.driver, volume.options.items())
 
 
@@ -417,37 +468,42 @@ def _is_stopped(user: VolumeUser) -> bool:
 
 def _is_deploy(user: VolumeUser, data: SwarmData) -> bool:
     """Whether the workload's spec is about to reach its service."""
-    live = next((one for one in data.services if one.name == user.spec.name), None)
-    is_outdated = live is None or user.fingerprint not in ("", live.labels.get(FINGERPRINT_LABEL))
-    is_outdated = is_outdated or (live is not None and _will_mount(user, live))
+    live = next((service for service in data.services if service.name == user.spec.name), None)
+    if live is None:
+        is_outdated = True
+    else:
+        has_other_spec = user.fingerprint not in ("", live.labels.get(FINGERPRINT_LABEL))
+        is_outdated = has_other_spec or _will_mount(user, live)
     return bool(user.service) and (is_outdated or user.is_asked_anew)
 
 
 def _will_mount(user: VolumeUser, live: Service) -> bool:
     """Whether the service is about to start, or to get another volume. Its fingerprint need not show that."""
     starts = value_at(live.spec, "Mode", "Replicated", "Replicas") == 0 and not _is_stopped(user)
-    return starts or service_stop.is_stopped(live.spec) or not {*kept_volumes(user.spec)} <= {*local_volumes(live.spec)}
+    if starts or service_stop.is_stopped(live.spec):
+        return True
+    return not {*kept_volumes(user.spec)} <= {*local_volumes(live.spec)}
 
 
 def _after(data: SwarmData, changes: Mapping[str, Pin | None]) -> SwarmData:
     """The Swarm as it is once these changes are made."""
     labelled = [pin for pin in changes.values() if pin and pin.labelled]
-    nodes = [
-        with_volumes(node, {*volumes_on(node)} - changes.keys() | {p.volume for p in labelled if p.node_id == node.id})
-        for node in data.nodes
-    ]
+    nodes = []
+    for node in data.nodes:
+        unchanged = {*volumes_on(node)} - changes.keys()
+        nodes.append(with_volumes(node, unchanged | {pin.volume for pin in labelled if pin.node_id == node.id}))
     return replace(data, nodes=nodes, pins={name: pin for name, pin in {**data.pins, **changes}.items() if pin})
 
 
 async def constrain(manager: Engine, service: Service, volumes: Sequence[str]) -> None:
-    """Add the constraints, with the stored login. A job is left alone."""
+    """Add the constraints of these volumes to a live service, with its stored registry login. A job is left alone."""
     for _ in range(TRIES):
         spec = with_pins(service.spec, volumes)
         try:
             if spec != service.spec:
                 await send_update(manager, service, spec)
         except ConflictError:
-            fresh = next((one for one in await manager.services() if one.id == service.id), None)
+            fresh = next((listed for listed in await manager.services() if listed.id == service.id), None)
             if fresh is None:
                 return
             if fresh.update_state != service.update_state:
@@ -459,23 +515,28 @@ async def constrain(manager: Engine, service: Service, volumes: Sequence[str]) -
 
 
 async def _relabel(manager: Engine, node: Node, volume: str, *, is_pinned: bool) -> None:
+    """Add the volume's pin label to the node, or remove it."""
     own = {volume} if is_pinned else set()
     await _set_labels(manager, node, lambda now: with_volumes(now, {*volumes_on(now)} - {volume} | own).labels)
 
 
 async def change_mark(manager: Engine, node_id: str, volume: str, change: Callable[[Mark | None], Mark | None]) -> None:
-    """Change the mark of a node's copy. A node that has left the Swarm has none."""
+    """Change the mark of a node's copy of a volume: the label that says what a restore or move has made of it.
+
+    A node that has left the Swarm has none.
+    """
     for node in await manager.nodes({"id": [node_id]}):
         await _set_labels(manager, node, lambda now: labels_with(now, volume, change(marks_on(now).get(volume))))
 
 
 async def _set_labels(manager: Engine, node: Node, labels_of: Callable[[Node], Mapping[str, str]]) -> None:
+    """Give the node the labels that `labels_of` derives from it. After a version conflict, read it and try again."""
     for _ in range(TRIES):
         try:
             if (labels := labels_of(node)) != node.labels:
                 await manager.update_node(node.id, node.version, labels=labels)
         except ConflictError:
-            node = next((one for one in await manager.nodes() if one.id == node.id), node)
+            node = next((listed for listed in await manager.nodes() if listed.id == node.id), node)
             continue
         return
     raise UnavailableError(f"node {node.name} changed {TRIES} times while it was being labelled")

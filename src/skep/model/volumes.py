@@ -56,7 +56,7 @@ class Pin:
 
 
 class VolumeState(StrEnum):
-    """What is known of a volume's place."""
+    """The state of a volume's place, as far as it is known."""
 
     PINNED = "pinned"
     NOT_PINNED = "not-pinned"
@@ -106,8 +106,10 @@ def is_on_disk(driver: str, options: Iterable[tuple[str, str]]) -> bool:
 
 def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...]:
     """The workload's local volumes that are not disposable. With `written`, only those that it may write."""
-    kept = (one for one in spec.mounts if is_local(one) and not one.disposable and not (written and one.read_only))
-    return tuple(dict.fromkeys(one.source for one in kept))
+    kept = (
+        mount for mount in spec.mounts if is_local(mount) and not mount.disposable and not (written and mount.read_only)
+    )
+    return tuple(dict.fromkeys(mount.source for mount in kept))
 
 
 def backup_policies(specs: Iterable[WorkloadSpec]) -> dict[str, BackupPolicy]:
@@ -117,9 +119,11 @@ def backup_policies(specs: Iterable[WorkloadSpec]) -> dict[str, BackupPolicy]:
 
 
 def local_volumes(service: JsonObject, *, written: bool = False) -> tuple[str, ...]:
-    """Like `kept_volumes`, for a service's spec. That does not say which ones are disposable."""
+    """The local volumes that a service's spec mounts, or with `written` may write. A spec marks none as disposable."""
     mounts = map(mount_of, map(object_at, list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")))
-    return tuple(dict.fromkeys(one.source for one in mounts if is_local(one) and not (written and one.read_only)))
+    return tuple(
+        dict.fromkeys(mount.source for mount in mounts if is_local(mount) and not (written and mount.read_only))
+    )
 
 
 def mount_of(sent: JsonObject) -> Mount:
@@ -156,14 +160,15 @@ def volumes_on(node: Node) -> tuple[str, ...]:
 
 
 def is_closed(node: Node, volume: str) -> bool:
-    """Whether the node has the volume's label, but takes none of its services."""
+    """Whether the node has the volume's label with the value CLOSED, and so takes none of its services."""
     return node.labels.get(PIN_LABEL + volume) == CLOSED
 
 
 def with_volumes(node: Node, volumes: Iterable[str]) -> Node:
     """The node with the labels of exactly these volumes."""
     others = {name: value for name, value in node.labels.items() if not name.startswith(PIN_LABEL)}
-    return replace(node, labels=others | {PIN_LABEL + v: CLOSED if is_closed(node, v) else PINNED for v in volumes})
+    pins = {PIN_LABEL + volume: CLOSED if is_closed(node, volume) else PINNED for volume in volumes}
+    return replace(node, labels=others | pins)
 
 
 def pins_of(service: JsonObject) -> tuple[str, ...]:
@@ -181,4 +186,4 @@ def with_pins(service: JsonObject, volumes: Iterable[str]) -> JsonObject:
 def without_pins(service: JsonObject, volumes: Collection[str] | None = None) -> JsonObject:
     """Remove the constraints of these volumes, or of all that the spec mounts."""
     gone = {constraint_of(volume) for volume in pins_of(service) if volumes is None or volume in volumes}
-    return with_constraints(service, [one for one in constraints_of(service) if one not in gone])
+    return with_constraints(service, [constraint for constraint in constraints_of(service) if constraint not in gone])

@@ -1,4 +1,8 @@
-"""Plans `skep volume pin` and `skep volume rm`. `controller/operations/volumes.py` carries the plans out."""
+"""Plans `skep volume pin` and `skep volume rm`: the node, the data that would be left behind, and the steps.
+
+A pin keeps a volume's services on one node, and a site says where a volume lives (`sites.py`).
+`controller/operations/volumes.py` carries the plans out.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -29,11 +33,11 @@ class VolumeSurvey:
 
 
 def survey_of(data: SwarmData, specs: Sequence[WorkloadSpec], sites: Sequence[VolumeSite]) -> VolumeSurvey:
-    """Add the volumes and the services that are declared, but wait to be created."""
-    found = {volume: site_of(data, volume) for one in specs for volume in pinned_by(one)}
+    """Build the survey of a Swarm. It includes the volumes and services that are declared, but wait to be created."""
+    found = {volume: site_of(data, volume) for spec in specs for volume in pinned_by(spec)}
     found |= {site.volume: site for site in sites}
     for volume, site in found.items():
-        services = {*site.services, *(one.name for one in specs if volume in kept_volumes(one))}
+        services = {*site.services, *(spec.name for spec in specs if volume in kept_volumes(spec))}
         found[volume] = replace(site, services=tuple(sorted(services)))
     return VolumeSurvey(data, specs, dict(sorted(found.items())))
 
@@ -44,10 +48,11 @@ def together(survey: VolumeSurvey, volume: str) -> list[str]:
     more = {volume}
     while more:
         volumes |= more
-        more = set().union(*(linked(one, survey.specs)[0] for one in more))
-        more.update(*(pins for one in survey.data.services if volumes.intersection(pins := pins_of(one.spec))))
-        more = {one for one in more - volumes if one in survey.sites}
-        more = {one for one in more if survey.site(one).state is not VolumeState.REMOTE}
+        more = set().union(*(linked(name, survey.specs)[0] for name in more))
+        more.update(*(pins for service in survey.data.services if volumes.intersection(pins := pins_of(service.spec))))
+        # Follow only the volumes that are new to the search, and that lie on a node's disk.
+        more = {name for name in more - volumes if name in survey.sites}
+        more = {name for name in more if survey.site(name).state is not VolumeState.REMOTE}
     return [volume, *sorted(volumes - {volume})]
 
 
@@ -67,21 +72,32 @@ def present_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -
     nodes = survey.data.nodes
     holders = [node for node in nodes if node.id in seen.has]
     unasked = [node for node in nodes if node.id not in seen.has | seen.lacks]
-    heir = successor(survey.data, site)
-    if heir in holders or (pin is None and len(holders) == 1 and not unasked and site.state is not VolumeState.LOST):
-        return heir or holders[0]
-    facts = [f"its node {pin.node_name} has left the Swarm"] if pin and not site.node else []
-    facts += ["its node has left the Swarm"] if pin is None and site.state is VolumeState.LOST else []
-    facts += ["its services write it on several nodes"] if site.state is VolumeState.SPLIT else []
-    facts += [f"there is a copy on {_names(holders)}"] if holders else [] if unasked else ["no node has it"]
-    facts += [f"skep cannot look on {_names(unasked)}"] if unasked else []
-    raise RefusedError(
-        f"cannot tell the node of volume {volume}: {'; '.join(facts)}. Name it: `skep volume pin {volume} NODE`"
-    )
+    rejoined = successor(survey.data, site)
+    has_only_copy = pin is None and len(holders) == 1 and not unasked and site.state is not VolumeState.LOST
+    if rejoined in holders or has_only_copy:
+        return rejoined or holders[0]
+    reasons = "; ".join(_why_unknown(site, holders, unasked))
+    raise RefusedError(f"cannot tell the node of volume {volume}: {reasons}. Name it: `skep volume pin {volume} NODE`")
+
+
+def _why_unknown(site: VolumeSite, holders: Sequence[Node], unasked: Sequence[Node]) -> Iterator[str]:
+    """The reasons why the node of a volume cannot be told."""
+    if site.pin and not site.node:
+        yield f"its node {site.pin.node_name} has left the Swarm"
+    if site.pin is None and site.state is VolumeState.LOST:
+        yield "its node has left the Swarm"
+    if site.state is VolumeState.SPLIT:
+        yield "its services write it on several nodes"
+    if holders:
+        yield f"there is a copy on {_names(holders)}"
+    if unasked:
+        yield f"skep cannot look on {_names(unasked)}"
+    if not (holders or unasked):
+        yield "no node has it"
 
 
 def two_copies(site: VolumeSite) -> str:
-    """The refusal for a volume that was left behind."""
+    """The refusal for a volume that a service has left behind, and has since written on another node."""
     assert site.pin is not None
     volume = site.volume
     old = site.pin.node_name
@@ -103,7 +119,7 @@ def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> 
     volumes = together(survey, volume)
     taken = {*seen.has, *seen.errors, *([site.pin.node_id] if site.pin else [])}
     nodes = [node for node in data.nodes if node.id not in taken and not excluded(survey, volumes, node)]
-    service: JsonObject = next((without_pins(one.spec) for one in data.users(volume)), {})
+    service: JsonObject = next((without_pins(user.spec) for user in data.users(volume)), {})
     found = first_node(
         Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), VolumePresence()
     )
@@ -133,11 +149,12 @@ def copy_in_use(survey: VolumeSurvey, site: VolumeSite, node: Node, *, is_known_
         return f"the copy on node {node.name} is the one in use. To give the volume up, leave out --node"
     if pin and pin.strayed_to == node.name:
         return two_copies(site)
-    tasks = ((one, task) for one in data.users(volume) for task in data.tasks_of(one))
-    if user := next((one.name for one, task in tasks if task.runs and task.node_id == node.id), ""):
+    tasks = ((service, task) for service in data.users(volume) for task in data.tasks_of(service))
+    if user := next((service.name for service, task in tasks if task.runs and task.node_id == node.id), ""):
         return f"{user} runs on the copy of volume {volume} on node {node.name}"
-    is_clear = is_known_old or site.state is VolumeState.PINNED
-    return "" if is_clear else f"volume {volume} is {site.state}, so the copy on {node.name} may be the one that counts"
+    if is_known_old or site.state is VolumeState.PINNED:
+        return ""
+    return f"volume {volume} is {site.state}, so the copy on {node.name} may be the one that counts"
 
 
 # --- Consequences
@@ -159,7 +176,7 @@ def loss(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePresenc
     behind = _behind(survey, site, node, seen)
     if not behind and node.id in seen.errors:
         raise UnavailableError(f"cannot look for volume {volume} on node {name}: {seen.errors[node.id]}")
-    has_run = any(task.container_id for one in survey.data.users(volume) for task in survey.data.tasks_of(one))
+    has_run = any(task.container_id for service in survey.data.users(volume) for task in survey.data.tasks_of(service))
     had_data = site.state is VolumeState.LOST or (site.pin is None and has_run)
     if not behind and not (is_empty and had_data):
         return ""
@@ -176,7 +193,10 @@ def loss(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePresenc
 
 
 def _behind(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePresence) -> list[str]:
-    """The other nodes that have data in use. If the place is open, a user who names a copy has made the choice."""
+    """The names of the other nodes whose data a pin to `node` leaves behind.
+
+    If the volume's node is unknown, a user who names a copy has made the choice.
+    """
     data = survey.data
     pin = site.pin
     is_open = site.node is None or (successor(data, site) == node and node.id not in seen.lacks)
@@ -184,8 +204,8 @@ def _behind(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePres
     if pin and not is_open and pin.node_id not in seen.lacks:
         ids.add(pin.node_id)
     if not is_open:
-        ids.update(task.node_id for one in data.users(site.volume) for task in data.tasks_of(one) if task.runs)
-    names = {one.name for one in data.nodes if one.id in ids and one.id != node.id}
+        ids.update(task.node_id for service in data.users(site.volume) for task in data.tasks_of(service) if task.runs)
+    names = {other.name for other in data.nodes if other.id in ids and other.id != node.id}
     return sorted(names | ({pin.strayed_to} - {"", node.name} if pin else set()))
 
 
@@ -203,7 +223,10 @@ def would_rerun(data: SwarmData, service: Service, volumes: Sequence[str]) -> bo
 
 
 def require_settled(service: Service) -> None:
-    """Any update cancels Swarm's rollback of a failing one, and erases the record of a failed one."""
+    """Raise RefusedError if the service's rollout is unfinished or has failed.
+
+    Any update cancels Swarm's rollback of a failing one, and erases the record of a failed one.
+    """
     if not is_settled(service):
         state = "has an unfinished rollout"
         way = "Wait for its end"
@@ -244,7 +267,7 @@ def notes(
         yield f"{service} waits until you deploy it with other constraints: node {name} does not meet {constraints}"
     if node.state == "down" or node.availability != "active":
         yield f"no service starts on node {name} while it is {'down' if node.state == 'down' else 'not active'}"
-    yield from (f"job {one.name} is not run again: its next run gets the constraint" for one in jobs)
+    yield from (f"job {job.name} is not run again: its next run gets the constraint" for job in jobs)
     for volume, presence in seen.items():
         site = survey.site(volume)
         if not site.services:
@@ -256,11 +279,11 @@ def notes(
 def excluded(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> dict[str, str]:
     """The services of these volumes whose own constraints exclude the node, with those constraints."""
     names = {name for volume in volumes for name in survey.site(volume).services}
-    found = {one.name: _unmet(one, node) for one in survey.data.services if one.name in names}
-    found |= {one.name: unmet(one, node) for one in survey.specs if one.name in names}
+    found = {service.name: _unmet(service, node) for service in survey.data.services if service.name in names}
+    found |= {spec.name: unmet(spec, node) for spec in survey.specs if spec.name in names}
     return {name: ", ".join(constraints) for name, constraints in found.items() if constraints}
 
 
 def _unmet(service: Service, node: Node) -> list[str]:
     constraints = map(str, list_at(without_pins(service.spec), "TaskTemplate", "Placement", "Constraints"))
-    return [one for one in constraints if not holds(one, node)]
+    return [constraint for constraint in constraints if not holds(constraint, node)]

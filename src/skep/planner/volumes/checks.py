@@ -23,8 +23,10 @@ NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.
 
 def data_mounts(spec: WorkloadSpec) -> list[Mount]:
     """The volumes and host paths in which the workload may write data that must be kept."""
-    mounts = (one for one in spec.mounts if one.type in ("volume", "bind") and not (one.read_only or one.disposable))
-    return [one for one in mounts if one.type == "volume" or not NO_DATA.fullmatch(one.source)]
+    mounts = (
+        mount for mount in spec.mounts if mount.type in ("volume", "bind") and not (mount.read_only or mount.disposable)
+    )
+    return [mount for mount in mounts if mount.type == "volume" or not NO_DATA.fullmatch(mount.source)]
 
 
 # --- Two servers on one directory
@@ -34,7 +36,9 @@ def data_mounts(spec: WorkloadSpec) -> list[Mount]:
 class Writer:
     """A service, with the volumes and host paths that it writes.
 
-    once: it is never restarted, as a job. `is_busy`: one of its tasks is known to run.
+    program: its image without the tag, its command and its arguments. By these a renamed service is recognised.
+    once: it is never restarted, as a job.
+    is_busy: one of its tasks is known to run.
     """
 
     name: str
@@ -46,21 +50,26 @@ class Writer:
 
 
 def writer_of(spec: WorkloadSpec) -> Writer:
-    """A service without replicas writes nothing."""
+    """Describe a declared workload as a writer. One without replicas writes nothing."""
     runs = spec.count or spec.mode == "global"
-    sources = frozenset(one.source for one in data_mounts(spec) if runs and one.source and "{{" not in one.source)
+    sources = frozenset(
+        mount.source for mount in data_mounts(spec) if runs and mount.source and "{{" not in mount.source
+    )
     program = (repository(spec.image), spec.command, spec.args)
     return Writer(spec.name, sources, program, spec.stack.stack if spec.stack else "", spec.restart.once)
 
 
 def live_writer(service: Service, tasks: Sequence[Task]) -> Writer:
-    """Like `writer_of`, for a service that skep may not manage. An unfinished update may return to its old mounts."""
+    """Describe a live service as a writer, even one that skep does not manage.
+
+    An unfinished update may return to its old mounts, so those count too.
+    """
     spec = service.spec
     container = object_at(service.spec, "TaskTemplate", "ContainerSpec")
     is_once = is_job(spec) or value_at(spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
     earlier = written_mounts(replace(service, spec=service.previous_spec or {})) if is_updating(service) else []
     mounts = [*written_mounts(service), *earlier] if is_once or replicas_of(spec) else []
-    sources = frozenset(str(one["Source"]) for one in mounts if one.get("Source"))
+    sources = frozenset(str(mount["Source"]) for mount in mounts if mount.get("Source"))
     program = (repository(image_of(spec)), *(tuple(list_at(container, key)) for key in ("Command", "Args")))
     is_busy = any(task.state == "running" for task in tasks)
     return Writer(service.name, sources, program, service.labels.get(NAMESPACE_LABEL, ""), is_once, is_busy)
@@ -76,7 +85,7 @@ def second_writers(
     """
     new = request[spec.name]
     taken = _taken(new, running)
-    for old in (one for name, one in running.items() if name != new.name and name not in pruned):
+    for old in (writer for name, writer in running.items() if name != new.name and name not in pruned):
         kept = request[old.name].sources if old.name in request else frozenset()
         if not (both := sorted(taken & (old.sources - kept))) or not _may_overlap(new, old):
             continue
@@ -103,21 +112,26 @@ def awaited_writer(spec: WorkloadSpec, before: WorkloadSpec | None, deleted: Ite
     """Say which deleted workload may still write data that this one did not write `before`. Empty if none."""
     taken = writer_of(spec).sources - (writer_of(before).sources if before else frozenset())
     for old in deleted:
-        if both := sorted(taken.intersection(one.source for one in data_mounts(old))):
+        if both := sorted(taken.intersection(mount.source for mount in data_mounts(old))):
             return f"waiting until {old.name} is deleted, because it may still write to {_named(both)}"
     return ""
 
 
 def _taken(new: Writer, running: Mapping[str, Writer]) -> frozenset[str]:
+    """The volumes and paths that the service is to write, and does not write yet."""
     return new.sources - (running[new.name].sources if new.name in running else frozenset())
 
 
 def _is_twin(new: Writer, old: Writer) -> bool:
+    """Whether both run the same program in the same stack, as a renamed service does."""
     return bool(old.stack) and (old.stack, old.program) == (new.stack, new.program)
 
 
 def _may_overlap(new: Writer, old: Writer) -> bool:
-    """Jobs share data freely. But a server may be declared without restarts too, and then be renamed."""
+    """Whether the two could be servers that run at the same time.
+
+    Jobs share data freely. But a server may be declared without restarts too, and then be renamed.
+    """
     return not (new.once or old.once) or (old.is_busy and _is_twin(new, old))
 
 
@@ -126,8 +140,11 @@ def _harm(new: Writer, old: Writer, sources: Sequence[str]) -> str:
 
 
 def _named(sources: Sequence[str]) -> str:
-    kind = "" if any(one.startswith("/") for one in sources) else "volume " if len(sources) == 1 else "volumes "
-    return kind + listing(list(sources))
+    """List volumes and host paths for a message. The word "volume" is added only if there is no path."""
+    names = listing(list(sources))
+    if any(source.startswith("/") for source in sources):
+        return names
+    return f"volume {names}" if len(sources) == 1 else f"volumes {names}"
 
 
 # --- Pins
@@ -144,7 +161,7 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
         known = before.constraints if before and volume in kept_volumes(before) else ()
         follows = spec.name in site.services if spec.count > 1 else spec.name not in site.unpinned
         is_bound = volume in pinned_by(spec) or (site.pin.labelled and spec.mode == "replicated" and follows)
-        if is_bound and (new := [one for one in unmet(spec, site.node) if one not in known]):
+        if is_bound and (new := [constraint for constraint in unmet(spec, site.node) if constraint not in known]):
             yield f"{excluded(site, new)}. Change the constraint, or first {start_empty(volume)}"
 
 
@@ -155,22 +172,27 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
     """Warn about data on a Swarm that no pin protects. `pinned` are the volumes whose constraint the service gets."""
     mounts = data_mounts(spec)
     name = spec.name
-    local = [one.source for one in mounts if is_local(one)]
+    local = [mount.source for mount in mounts if is_local(mount)]
     is_several = spec.mode == "global" or spec.count > 1
-    if is_several and (shared := [one for one in local if one in pinned and spec.mode != "global"]):
+    if is_several and (shared := [volume for volume in local if volume in pinned and spec.mode != "global"]):
         yield f"all replicas of {name} run on one node, and write to {_named(shared)} at the same time"
     elif is_several and local and not _has_one_node(spec):
         yield f"{name} has several replicas, so skep does not pin {_named(local)}: each node has its own copy"
     elif local and (spec.updating.order == "start-first" or (spec.updating.max_surge and not spec.stack)):
         yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
-    if anonymous := [one.target for one in mounts if not one.source]:
+    if anonymous := [mount.target for mount in mounts if not mount.source]:
         yield f"{name} loses {listing(anonymous)} with each new container. To keep the data, name the volume"
-    loose = [one.source for one in mounts if one.source and not is_local(one) and is_on_disk(one.driver, one.options)]
+    loose = [
+        mount.source
+        for mount in mounts
+        if mount.source and not is_local(mount) and is_on_disk(mount.driver, mount.options)
+    ]
     if loose and not (spec.mode == "global" or pinned or _has_one_node(spec)):
         yield f"skep cannot pin {_named(loose)}: if Swarm moves {name} to another node, that data stays behind"
 
 
 def _has_one_node(spec: WorkloadSpec) -> bool:
+    """Whether the workload's own constraints name a single node."""
     parts = map(constraint_parts, spec.constraints)
     return any(key.lower() in ("node.id", "node.hostname") and operator == "==" for key, operator, _ in parts)
 

@@ -73,7 +73,7 @@ def unread(volume: str, search: BackupSearch) -> str:
 
 
 def without_error(document: StoredTransfers) -> StoredTransfers:
-    """End `unread_warning`."""
+    """Clear the error of a failed search, which ends `unread_warning`."""
     return replace(document, search=document.search and replace(document.search, error=""))
 
 
@@ -81,7 +81,9 @@ def unread_warning(document: StoredTransfers) -> VolumeTrouble | None:
     """The warning after a failed search, until a transfer has succeeded. A restore names the earlier backups too."""
     search = document.search
     volume = document.volume
-    if not (search and search.error) or any(s.transfer.state is TransferState.SUCCEEDED for s in document.transfers):
+    if not (search and search.error):
+        return None
+    if any(stored.transfer.state is TransferState.SUCCEEDED for stored in document.transfers):
         return None
     advice = "It has started empty. If it had data before, restore that. Its first backup ends this warning."
     history = f"skep volume history {volume}"

@@ -1,4 +1,7 @@
-"""Decides where a volume is pinned, which constraints a service gets, and what its status says about its data."""
+"""Decides where a volume is pinned, which constraints a service gets, and what its status says about its data.
+
+A pin is a label on the volume's node, and a constraint on that label in each service that mounts the volume.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -30,12 +33,12 @@ from skep.planner.volumes.sites import SwarmData
 
 @dataclass(frozen=True, slots=True)
 class ServicePins:
-    """The pins of one service.
+    """The pin constraints of one service, and how they enter the specs that are sent to Swarm.
 
     kept: the volumes whose constraints may stay. Any other one counts as drift, and is removed.
     due: the volumes whose constraints are added as soon as that restarts nothing.
     trouble: what its status says.
-    hold: why no task may be created, if so: the place of a volume is open.
+    hold: why no task may be created, if so: the node of a volume is not settled.
     """
 
     kept: tuple[str, ...] = ()
@@ -49,23 +52,25 @@ class ServicePins:
         return ServicePins(kept, hold=f"cannot find out where its volumes are: {error}" if kept else "")
 
     def hidden(self, live: JsonObject) -> JsonObject:
-        """A live spec as it is compared with the workload's."""
+        """A live spec without its pins, as it is compared with the workload's."""
         return without_pins(live, self.kept)
 
     def on_new(self, spec: JsonObject) -> JsonObject:
-        """The spec of a new service. Replicas that are meant to spread keep their own copies."""
+        """Add the pins to the spec of a new service. Replicas that are meant to spread keep their own copies."""
         self._require_places()
         spreads = not is_single(spec) and number_at(spec, "TaskTemplate", "Placement", "MaxReplicas")
         return spec if is_global(spec) or spreads else with_pins(spec, self.due)
 
     def on_update(self, spec: JsonObject, live: JsonObject, *, replaces: bool) -> JsonObject:
-        """The spec of an update. `replaces`: it creates new tasks anyway."""
+        """Add the pins to the spec of an update. `replaces`: it creates new tasks anyway."""
         if is_global(spec):
             return spec
         volumes = [volume for volume in pins_of(live) if volume in self.kept]
+        # A new constraint may restart the service, so it is added only when no running task would have stayed.
         if replaces or object_at(live, "Mode", "Replicated").get("Replicas") == 0:
             self._require_places()
-            volumes += self.due if is_single(spec) or volumes else ()
+            if is_single(spec) or volumes:
+                volumes += self.due
         return with_pins(spec, volumes)
 
     def _require_places(self) -> None:
@@ -81,18 +86,18 @@ def pinned_by(spec: WorkloadSpec) -> tuple[str, ...]:
 def linked(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[frozenset[str], list[WorkloadSpec]]:
     """The volumes and workloads that must share this volume's node, also by way of other volumes."""
     volumes = {volume}
-    left = [one for one in specs if one.mode == "replicated"]
+    left = [spec for spec in specs if spec.mode == "replicated"]
     sharers: list[WorkloadSpec] = []
-    while joining := [one for one in left if volumes.intersection(kept_volumes(one))]:
+    while joining := [spec for spec in left if volumes.intersection(kept_volumes(spec))]:
         sharers = sharers + joining
-        left = [one for one in left if one not in joining]
+        left = [spec for spec in left if spec not in joining]
         volumes.update(*map(kept_volumes, joining))
     return frozenset(volumes), sharers
 
 
 def unmet(spec: WorkloadSpec, node: Node) -> list[str]:
     """The workload's constraints that exclude the node."""
-    return [one for one in spec.constraints if not holds(one, node)]
+    return [constraint for constraint in spec.constraints if not holds(constraint, node)]
 
 
 # --- The node of a volume that has no pin
@@ -100,8 +105,9 @@ def unmet(spec: WorkloadSpec, node: Node) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class VolumePresence:
-    """What the nodes' own engines say about one volume, by node ID. Nodes that are in no field cannot be asked.
+    """The nodes that have or lack one volume, by ID, as their own engines report it.
 
+    errors: why a node gave no answer. Nodes that are in no field cannot be asked.
     remote: some node mounts it from elsewhere.
     """
 
@@ -129,36 +135,43 @@ class Newcomer:
 
 
 def first_node(new: Newcomer, data: SwarmData, seen: VolumePresence) -> Node | VolumeTrouble:
-    """The node that has the volume already, or else the best one for it. Never a guess about existing data."""
-    allowed = [node for node in data.nodes if not any(unmet(one, node) for one in new.sharers)]
+    """Choose the node of a volume without a pin: the one that has it already, or else the best one for it.
+
+    Rather than guess about existing data, this returns the trouble with which its service waits.
+    """
+    allowed = [node for node in data.nodes if not any(unmet(spec, node) for spec in new.sharers)]
     allowed = [node for node in allowed if all(node.id == other for other in new.beside)]
     holders = [node for node in data.nodes if node.id in seen.has]
     unasked = [node for node in allowed if node.id not in seen.has | seen.lacks]
     if error := next((f"{node.name}: {seen.errors[node.id]}" for node in unasked if node.id in seen.errors), ""):
-        return _open(new.volume, f"cannot look for volume {new.volume} on node {error}")
+        return _unknown_place(new.volume, f"cannot look for volume {new.volume} on node {error}")
     if len(allowed) == 1 and allowed[0] in holders:
         return allowed[0]
     if holders:
         usable = [node for node in holders if node in allowed]
         if len(usable) == 1 and not unasked:
             return usable[0]
-        more = f", and perhaps on {_names(unasked)}" if unasked else "" if usable else ", where it may not run"
-        return _open(new.volume, f"volume {new.volume} exists on {_names(holders)}{more}")
+        more = "" if usable else ", where it may not run"
+        if unasked:
+            more = f", and perhaps on {_names(unasked)}"
+        return _unknown_place(new.volume, f"volume {new.volume} exists on {_names(holders)}{more}")
     if new.was_deployed and unasked and len(allowed) > 1:
-        return _open(new.volume, f"the node of volume {new.volume} is unknown: skep cannot look on {_names(unasked)}")
+        return _unknown_place(
+            new.volume, f"the node of volume {new.volume} is unknown: skep cannot look on {_names(unasked)}"
+        )
     return _best_node(new, data, allowed)
 
 
 def _best_node(new: Newcomer, data: SwarmData, allowed: Sequence[Node]) -> Node | VolumeTrouble:
-    """Volumes are spread over the nodes, because their services cannot move later."""
+    """Choose the fitting node with the fewest volumes. They are spread, because their services cannot move later."""
     name = str(new.service.get("Name"))
     service = Service("", 0, name, {}, new.service, "", "", 0.0)
-    others = [one for one in data.services if one.name != name]
+    others = [other for other in data.services if other.name != name]
     ready = [node for node in data.nodes if node.state == "ready"]
     fitting, obstacle = Scheduler(ready, [*others, service], data.tasks).fitting(service)
     if candidates := [node for node in fitting if node in allowed]:
         return min(candidates, key=lambda node: len(volumes_on(node)))
-    sharers = listing(sorted({one.name for one in new.sharers}))
+    sharers = listing(sorted({spec.name for spec in new.sharers}))
     return VolumeTrouble(
         ConditionType.UNPLACEABLE,
         "Unplaceable",
@@ -171,7 +184,7 @@ def _names(nodes: Iterable[Node]) -> str:
     return listing(sorted(node.name for node in nodes))
 
 
-def _open(volume: str, cause: str) -> VolumeTrouble:
+def _unknown_place(volume: str, cause: str) -> VolumeTrouble:
     return waiting(cause, f"Name the node that has the data, or shall get it: `skep volume pin {volume} NODE`.")
 
 
@@ -186,28 +199,36 @@ def waiting(cause: str, advice: str) -> VolumeTrouble:
 def service_pins(
     spec: WorkloadSpec, live: Service | None, tasks: Sequence[Task], sites: Sequence[VolumeSite], node_count: int
 ) -> ServicePins:
-    """The pins of a workload's service, given the sites of its volumes."""
-    is_waiting = (live is None and spec.count > 0) or any(t.desired_state in LIVE and not t.node_id for t in tasks)
+    """The pins of a workload's service, given the sites of its volumes. Its status shows only the worst trouble."""
+    has_unplaced_task = any(task.desired_state in LIVE and not task.node_id for task in tasks)
+    is_waiting = (live is None and spec.count > 0) or has_unplaced_task
     constrained = pins_of(live.spec) if live else ()
-    due = [one for one in sites if _is_due(one) and not (live and _stays_apart(spec, one, constrained))]
-    binding = [one for one in sites if one.volume in constrained or (live is None and one in due)]
-    blocked = [trouble for one in sites if (trouble := _blocked(spec, live, one, is_bound=one in due))]
-    stranded = tuple(one.volume for one in binding if one.node is None or one.node.state == "down")
-    absent = [replace(trouble, stranded=stranded) for one in binding if is_waiting and (trouble := _absent(one))]
-    own = [one for one in sites if live and one.volume in pinned_by(spec)]
-    strayed = [_left_behind(spec, one) for one in own if one.state is VolumeState.LEFT_BEHIND]
-    loose = [_not_pinned(one) for one in own if node_count > 1 and _is_loose(one, constrained)]
+    due = [site for site in sites if _is_due(site) and not (live and _stays_apart(spec, site, constrained))]
+    # The volumes whose constraints the service has, or is created with.
+    binding = [site for site in sites if site.volume in constrained or (live is None and site in due)]
+    # The troubles, worst first: the spec must not be sent, the node is away, data is left behind, a pin is missing.
+    blocked = [trouble for site in sites if (trouble := _blocked(spec, live, site, is_bound=site in due))]
+    stranded = tuple(site.volume for site in binding if site.node is None or site.node.state == "down")
+    absent = [replace(trouble, stranded=stranded) for site in binding if is_waiting and (trouble := _absent(site))]
+    own = [site for site in sites if live and site.volume in pinned_by(spec)]
+    strayed = [_left_behind(spec, site) for site in own if site.state is VolumeState.LEFT_BEHIND]
+    loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(site, constrained)]
     return ServicePins(
         kept=kept_volumes(spec),
-        due=tuple(one.volume for one in due),
+        due=tuple(site.volume for site in due),
         trouble=next(iter((*blocked, *absent, *strayed, *loose)), None),
         hold=blocked[0].cause if blocked else "",
     )
 
 
 def _is_due(site: VolumeSite) -> bool:
-    """A service that has left its data behind is moved back only on request: it may have written newer data."""
-    return site.state is VolumeState.LOST if site.pin is None else site.pin.labelled and not site.pin.strayed_to
+    """Whether the volume's services should get its constraint.
+
+    A service that has left its data behind is moved back only on request: it may have written newer data.
+    """
+    if site.pin is None:
+        return site.state is VolumeState.LOST
+    return site.pin.labelled and not site.pin.strayed_to
 
 
 def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
@@ -216,6 +237,7 @@ def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[s
 
 
 def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:
+    """Whether the volume's node is known, but nothing keeps the service there."""
     return site.pin is not None and not site.pin.exempt and site.volume not in constrained
 
 
@@ -235,11 +257,12 @@ def excluded(site: VolumeSite, constraints: Sequence[str]) -> str:
 
 
 def start_empty(volume: str) -> str:
-    """The way past a pin, as the end of a sentence."""
+    """The advice on how to start without the pinned data, as the end of a sentence."""
     return f"start without the data on another node: `skep volume pin {volume} NODE --force`"
 
 
 def _absent(site: VolumeSite) -> VolumeTrouble | None:
+    """The trouble of a service whose volume's node takes no tasks now, or None if it does."""
     volume = site.volume
     node = site.node
     waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
@@ -262,6 +285,7 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
 
 
 def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
+    """The trouble of a service that has started on another node than its data."""
     assert site.pin is not None
     volume = site.volume
     old = site.pin.node_name

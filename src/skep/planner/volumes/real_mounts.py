@@ -45,7 +45,10 @@ class LiveContainer:
         return any(map(is_kept, self._mounts))
 
     def at_stake(self, mounts: Iterable[AnonymousMount]) -> list[AnonymousMount]:
-        """Docker keeps a volume that a spec mounts by its random name."""
+        """The anonymous mounts whose files matter, and would be deleted with the container.
+
+        Docker keeps a volume that a spec mounts by its random name.
+        """
         unnamed = (mount for mount in mounts if all(mount.volume != sent.source for sent in self._mounts))
         return [mount for mount in unnamed if not is_disposable(self.declared, mount.path)]
 
@@ -66,14 +69,18 @@ def is_disposable(mounts: Iterable[Mount], path: str) -> bool:
     return any(mount.disposable and clean_path(mount.target) == clean_path(path) for mount in mounts)
 
 
+def _ends_by_itself(service: Service) -> bool:
+    return not {RUN_LABEL, PROBE_LABEL, HELPER_LABEL}.isdisjoint(service.labels) or is_job(service.spec)
+
+
 def live_containers(swarm: SwarmData, specs: Iterable[WorkloadSpec]) -> list[LiveContainer]:
-    """Runs and jobs are left out, since they end by themselves. A task is `starting` until it is healthy."""
+    """The containers of the Swarm's services, on the nodes that are up.
+
+    Runs and jobs are left out, since they end by themselves. A task is `starting` until it is healthy.
+    """
     declared = {spec.name: spec.mounts for spec in specs}
-    nodes = {n.id: n for n in swarm.nodes if n.state != "down"}
-    lasting = (
-        s for s in swarm.services if not ({RUN_LABEL, PROBE_LABEL, HELPER_LABEL} & {*s.labels} or is_job(s.spec))
-    )
-    services = {service.id: service for service in lasting}
+    nodes = {node.id: node for node in swarm.nodes if node.state != "down"}
+    services = {service.id: service for service in swarm.services if not _ends_by_itself(service)}
     tasks = (task for task in swarm.tasks if task.desired_state == "running" and task.state in ("starting", "running"))
     found = [
         LiveContainer(task.container_id, service, nodes[task.node_id], declared.get(service.name, ()))
@@ -96,14 +103,14 @@ class UnsavedFiles:
 
     @property
     def covered(self) -> str:
+        """The named volume that the anonymous one is mounted inside, or ""."""
         return self.container.covered_by(self.path)
 
     @property
     def place(self) -> str:
-        """`/data, which is an anonymous volume`."""
-        return f"{self.path}, which is an anonymous volume" + f" and no part of volume {self.covered}" * bool(
-            self.covered
-        )
+        """The path as messages name it, such as `/data, which is an anonymous volume`."""
+        outside = f" and no part of volume {self.covered}" if self.covered else ""
+        return f"{self.path}, which is an anonymous volume{outside}"
 
     @property
     def cause(self) -> str:
@@ -146,11 +153,13 @@ class MountReport:
     unlisted: Mapping[str, NoReport] = field(default_factory=dict)
 
     def of(self, service: str) -> "MountReport":
+        """The part of the report about one service."""
         containers = [container for container in self.containers if container.service.name == service]
         unlisted = {name: why for name, why in self.unlisted.items() if name == service}
         return MountReport(containers, [f for f in self.files if f.service == service], self.unseen, unlisted)
 
     def on(self, node_ids: Collection[str]) -> "MountReport":
+        """The part of the report about these nodes."""
         containers = [container for container in self.containers if container.node.id in node_ids]
         return replace(self, containers=containers, files=[f for f in self.files if f.container.node.id in node_ids])
 
@@ -166,7 +175,7 @@ class MountReport:
 
     @property
     def warnings(self) -> list[str]:
-        """On the services with data that skep could not look at."""
+        """Name the services with data that skep could not look at."""
         found = {**self.unlisted} | {
             container.service.name: why
             for container in self.containers
@@ -183,14 +192,17 @@ class MountReport:
 
     @property
     def notes(self) -> list[str]:
-        """For the plan of a command that replaces the containers."""
+        """All findings and warnings, for the plan of a command that replaces the containers."""
         return [*dict.fromkeys(files.note for files in self.files), *self.warnings]
 
 
 def mount_report(
     containers: Sequence[LiveContainer], known: Mapping[str, Sequence[AnonymousMount]], unseen: Mapping[str, NoReport]
 ) -> MountReport:
-    """`known` goes by container ID. Files that an earlier look has found count until a later one finds none."""
+    """Judge the anonymous mounts that are `known`, by container ID.
+
+    Files that an earlier look has found count until a later one finds none.
+    """
     files = [
         UnsavedFiles(container, mount.path)
         for container in containers

@@ -27,7 +27,7 @@ def _settings(driver: str, options: Mapping[str, object]) -> Settings:
 def declared_volumes(services: Iterable[JsonObject]) -> dict[str, Settings]:
     """The named volumes of service specs. An external one lacks the stack's label, and is left out."""
     found = {}
-    for mount in (one for spec in services for one in list_at(spec, "TaskTemplate", "ContainerSpec", "Mounts")):
+    for mount in (entry for spec in services for entry in list_at(spec, "TaskTemplate", "ContainerSpec", "Mounts")):
         if value_at(mount, "VolumeOptions", "Labels", NAMESPACE_LABEL) and (name := value_at(mount, "Source")):
             driver = object_at(mount, "VolumeOptions", "DriverConfig")
             found[str(name)] = _settings(str(driver.get("Name") or ""), object_at(driver, "Options"))
@@ -35,8 +35,14 @@ def declared_volumes(services: Iterable[JsonObject]) -> dict[str, Settings]:
 
 
 def volume_change(name: str, wanted: Settings, copies: Mapping[str, Volume], *, unsure: bool) -> ObjectPlanView | None:
-    """The difference of a volume, if any. `copies` go by node. `unsure`: an older copy may be on another node."""
-    differing = {node: fields for node, one in sorted(copies.items()) if (fields := tuple(_differences(one, wanted)))}
+    """The plan's entry for a volume whose settings differ from the wanted ones, or None.
+
+    copies: the existing volumes of this name, by node.
+    unsure: an older copy may be on another node.
+    """
+    differing = {
+        node: fields for node, volume in sorted(copies.items()) if (fields := tuple(_differences(volume, wanted)))
+    }
     if differing:
         places = f" on {', '.join(differing)}" if any(differing) else ""
         note = f"Docker cannot change a volume, so it keeps its old driver and driver_opts{places}. {_REMEDY}"
@@ -48,13 +54,18 @@ def volume_change(name: str, wanted: Settings, copies: Mapping[str, Volume], *, 
 
 
 def _differences(volume: Volume, wanted: Settings) -> Iterator[FieldView]:
-    """Options may hold a password. A plugin's volume shows them only on the node that created it."""
+    """The settings that differ. The values of options stay hidden, because they may hold a password."""
     live = _settings(volume.driver, volume.options)
     if live.driver != wanted.driver:
         yield FieldView("driver", "changed", live.driver, wanted.driver)
     old = dict(live.options)
     new = dict(wanted.options)
-    for name in sorted({*old, *new}) if old or live.driver == "local" else ():
-        if old.get(name) != new.get(name):
-            change = "added" if name not in old else "removed" if name not in new else "changed"
-            yield FieldView(f"driver_opts.{name}", change, secret=True)
+    if not old and live.driver != "local":
+        return  # a plugin's volume shows its options only on the node that created it
+    for name in sorted({*old, *new}):
+        if name not in old:
+            yield FieldView(f"driver_opts.{name}", "added", secret=True)
+        elif name not in new:
+            yield FieldView(f"driver_opts.{name}", "removed", secret=True)
+        elif old[name] != new[name]:
+            yield FieldView(f"driver_opts.{name}", "changed", secret=True)

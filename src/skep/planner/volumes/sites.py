@@ -1,6 +1,7 @@
 """Finds out on which node each local volume of a Swarm lives. Everything that must know this asks here.
 
-The Swarm overrules the store: a node's label comes first, then the stored pin, then the node of the volume's writer.
+The answer is a `VolumeSite`, with the volume's *pin*: the record of its node (`model/volumes.py`). The Swarm overrules
+the store: a node's label comes first, then the stored pin, then the node of the volume's writer.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -32,8 +33,9 @@ class SwarmData:
 
 
 def sites(data: SwarmData, disposable: Collection[str] = ()) -> tuple[VolumeSite, ...]:
-    """The volumes that are pinned, stored, or written by a service with one replica, sorted by name."""
-    written = {v for one in data.services if is_single(one.spec) for v in local_volumes(one.spec, written=True)}
+    """The sites of the volumes that are pinned, stored, or written by a service with one replica, sorted by name."""
+    singles = (service for service in data.services if is_single(service.spec))
+    written = {volume for service in singles for volume in local_volumes(service.spec, written=True)}
     pinned = [*map(volumes_on, data.nodes), *(pins_of(service.spec) for service in data.services)]
     return tuple(site_of(data, volume) for volume in sorted(written.difference(disposable).union(data.pins, *pinned)))
 
@@ -43,12 +45,17 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
     users = data.users(volume)
     pin = _pin(data, volume)
     node = data.node(pin.node_id) if pin else None
-    unpinned = [one for one in users if is_single(one.spec) and volume not in pins_of(one.spec)]
+    unpinned = [service for service in users if is_single(service.spec) and volume not in pins_of(service.spec)]
     if pin and not (pin.exempt or pin.strayed_to):
-        writers = [one for one in unpinned if volume in local_volumes(one.spec, written=True)]
-        running = ((data.node(task.node_id), one) for one in writers for task in data.tasks_of(one) if task.runs)
-        to, by = next(((at.name, one.name) for at, one in running if at and at.id != pin.node_id), ("", ""))
-        pin = replace(pin, strayed_to=to, strayed_by=by)
+        # A writer without the constraint that runs on another node has left the data behind.
+        writers = [service for service in unpinned if volume in local_volumes(service.spec, written=True)]
+        running = (
+            (data.node(task.node_id), service) for service in writers for task in data.tasks_of(service) if task.runs
+        )
+        node_name, service_name = next(
+            ((at.name, service.name) for at, service in running if at and at.id != pin.node_id), ("", "")
+        )
+        pin = replace(pin, strayed_to=node_name, strayed_by=service_name)
     site = VolumeSite(volume, VolumeState.UNKNOWN, pin, node, _names(users), _names(unpinned))
     return replace(site, state=_state(data, site))
 
@@ -63,15 +70,20 @@ def pin_to(volume: str, node: Node, *, labelled: bool) -> Pin:
 
 
 def _pin(data: SwarmData, volume: str) -> Pin | None:
+    """The volume's pin: from a node's label, or else from the store, or else from where its writer last ran."""
     stored = data.pins.get(volume)
     if labelled := [node for node in data.nodes if volume in volumes_on(node)]:
-        node = min(labelled, key=lambda one: (one.state == "down", stored is None or one.id != stored.node_id))
-        is_known = stored is not None and stored.node_id == node.id
-        return replace(stored, labelled=True, exempt="") if stored and is_known else pin_to(volume, node, labelled=True)
+        node = min(
+            labelled,
+            key=lambda candidate: (candidate.state == "down", stored is None or candidate.id != stored.node_id),
+        )
+        if stored and stored.node_id == node.id:
+            return replace(stored, labelled=True, exempt="")
+        return pin_to(volume, node, labelled=True)
     if stored or _is_constrained(data, volume):
-        return stored
+        return stored  # a constraint without a label or a record means that the node is lost
     writers = [s for s in data.services if is_single(s.spec) and volume in local_volumes(s.spec, written=True)]
-    writers = [one for one in writers if not _has_finished(data, one)] or writers
+    writers = [service for service in writers if not _has_finished(data, service)] or writers
     nodes = {last.id: last for service in writers if (last := _last_node(data, service))}
     if not nodes:
         return None
@@ -98,11 +110,14 @@ def _last_node(data: SwarmData, service: Service) -> Node | None:
 
 
 def _state(data: SwarmData, site: VolumeSite) -> VolumeState:
+    """The first state that applies to the site."""
     pin = site.pin
     node = site.node
     if pin is None:
         return VolumeState.LOST if _is_constrained(data, site.volume) else VolumeState.UNKNOWN
-    labelled = [one for one in data.nodes if site.volume in volumes_on(one) and one.state != "down"]
+    labelled = [
+        candidate for candidate in data.nodes if site.volume in volumes_on(candidate) and candidate.state != "down"
+    ]
     applies = {
         VolumeState.REMOTE: pin.exempt == "remote",
         VolumeState.SPLIT: pin.exempt == "split" or len(labelled) > 1,
@@ -115,7 +130,7 @@ def _state(data: SwarmData, site: VolumeSite) -> VolumeState:
 
 
 def must_be_closed(data: SwarmData, volume: str, node: Node) -> bool:
-    """Whether a volume's node must not start its services yet.
+    """Whether a volume's label must keep its services from starting on its node for now.
 
     A node that is down may only be cut off. When it returns, Swarm starts the new container without waiting for the old
     one, and two database servers cannot see each other across containers.
@@ -123,7 +138,9 @@ def must_be_closed(data: SwarmData, volume: str, node: Node) -> bool:
     tasks = (task for service in data.users(volume) for task in data.tasks_of(service) if task.node_id == node.id)
     lingers = any(task.state in ("starting", "running") and task.desired_state not in LIVE for task in tasks)
     is_down = node.state == "down"
-    return (is_down or lingers) if is_closed(node, volume) else (is_down and lingers)
+    if is_closed(node, volume):
+        return is_down or lingers  # it opens only once the node is back, and the old container has stopped
+    return is_down and lingers
 
 
 def successor(data: SwarmData, site: VolumeSite) -> Node | None:
