@@ -13,7 +13,10 @@ from skep.store.documents import BACKUP_SCHEDULES_PATH
 
 
 class BackupSchedules(Schedules):
-    """They go by `cluster/volume`. `Transfers` skips overlaps, and nothing suspends a backup."""
+    """The backup schedules of single volumes, each named `cluster/volume`.
+
+    `Transfers` skips overlaps, and nothing suspends a backup.
+    """
 
     path = BACKUP_SCHEDULES_PATH
     title = "backup schedules"
@@ -29,7 +32,9 @@ class BackupSchedules(Schedules):
 
     async def unannounced(self) -> Collection[str]:
         covered = (await self._policies.all()).items()
-        now = {name: (one.policy.schedule, one.policy.timezone) for name, one in covered if one.policy.schedule}
+        now = {
+            name: (volume.policy.schedule, volume.policy.timezone) for name, volume in covered if volume.policy.schedule
+        }
         before = self._known
         self._known = now
         return sorted({name for name, _ in before.items() ^ now.items()})

@@ -12,11 +12,14 @@ from skep.planner.schedules import LATE_MAX_S, Cancel, PassOver, Rewind, Start, 
 from skep.store.documents import DOCTOR_SCHEDULES_PATH
 
 SETUP_S = 3600.0
-"""The settings are read at the start, so they may name a Swarm that is founded within this time."""
+"""How long after the server's start a schedule may name a Swarm that does not exist, since it may yet be founded."""
 
 
 class DoctorSchedules(Schedules):
-    """They go by cluster. A checkup can be repeated, so its due time is stored after it."""
+    """The checkup schedules of the settings, each named by its cluster.
+
+    A checkup can be repeated, so its due time is stored after it.
+    """
 
     path = DOCTOR_SCHEDULES_PATH
     title = "checkups"
@@ -27,7 +30,7 @@ class DoctorSchedules(Schedules):
         self._began_s = doctor.clock.monotonic_s()
 
     def attach(self, scheduler: Scheduler) -> None:
-        """The settings do not change while the server runs."""
+        """Wake each schedule once. The settings do not change while the server runs."""
         for cluster in self._records.schedules:
             scheduler.wake(cluster)
 
@@ -35,12 +38,14 @@ class DoctorSchedules(Schedules):
         if (schedule := self._records.schedules.get(name)) is None:
             return None
         hold = "the Swarm is forming" if await self._doctor.forming.lasts(name) else ""
-        return Schedule(
-            ScheduleStart("", schedule, "", math.inf), (await self._records.get(name)).last_due_s, hold=hold
-        )
+        record = await self._records.get(name)
+        return Schedule(ScheduleStart("", schedule, "", math.inf), record.last_due_s, hold=hold)
 
     async def take(self, name: str, step: Step) -> None:
-        """While no manager responds, this raises, and the scheduler tries again. A late checkup does no harm."""
+        """Run the checkup of a due time, even of a missed one: a late checkup does no harm.
+
+        While no manager responds, this raises, and the scheduler tries again.
+        """
         is_missed = isinstance(step, PassOver) and self._doctor.clock.wall_s() - step.due_s >= LATE_MAX_S
         if isinstance(step, Start) or is_missed:
             try:
@@ -52,7 +57,10 @@ class DoctorSchedules(Schedules):
             await self._records.update(name, lambda old: replace(old, last_due_s=due_s))
 
     async def _note_no_swarm(self, name: str, why: str) -> None:
-        """A wrong name leaves a Swarm unchecked. Without any cluster, there is nothing to check."""
+        """Report that a schedule names no Swarm, since a wrong name leaves the real one unchecked.
+
+        Without any cluster, there is nothing to check.
+        """
         if not await self._doctor.facts.jobs.clusters.names():
             await self._records.update(name, lambda old: replace(old, findings=()))
         elif self._doctor.clock.monotonic_s() - self._began_s >= SETUP_S:

@@ -25,11 +25,13 @@ from skep.ports import Clock
 from skep.store.documents import MAINTENANCE_SCHEDULES_PATH, SpecDocument, spec_of
 
 TOGETHER_S = 1.0
-"""Groups that are due at the same time have all been stored by then, so the managers can go first."""
+"""The pause before waiting rounds start. By then all groups of that due time are stored, so the managers go first."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Declared:
+    """A group of hosts that has a maintenance policy, with its cluster and its role there."""
+
     document: SpecDocument
     policy: MaintenancePolicy
     cluster: str
@@ -37,7 +39,7 @@ class _Declared:
 
 
 class MaintenanceSchedules(Schedules):
-    """They go by group. As a leader task, it starts the rounds of the waiting due times."""
+    """The maintenance schedules, each named by its group. `step` is a leader task that starts the waiting rounds."""
 
     path = MAINTENANCE_SCHEDULES_PATH
     title = "maintenance schedules"
@@ -100,9 +102,13 @@ class MaintenanceSchedules(Schedules):
     # --- Waiting due times
 
     def _waiting(self) -> Iterator[tuple[str, Due]]:
-        return ((one.cluster, due) for one in self._records.all().values() for due in one.dues if due.is_waiting)
+        """The due times whose rounds have yet to start, each with its cluster."""
+        return (
+            (record.cluster, due) for record in self._records.all().values() for due in record.dues if due.is_waiting
+        )
 
     async def step(self) -> float:
+        """Start the waiting rounds that can start. Returns the wall time of the next try, or infinity."""
         if any(self._waiting()):
             await self._clock.sleep(TOGETHER_S)
             await self._start_waiting()
@@ -110,9 +116,10 @@ class MaintenanceSchedules(Schedules):
 
     async def _start_waiting(self) -> None:
         found = [(cluster, due, await self._declared(due.group)) for cluster, due in list(self._waiting())]
-        for cluster, due, declared in sorted(found, key=lambda one: not one[2] or one[2].role is not Role.MANAGER):
+        managers_first = sorted(found, key=lambda entry: not _is_of_managers(entry[2]))
+        for cluster, due, declared in managers_first:
             if self._records.of(cluster).due(due.group) != due:
-                continue
+                continue  # it has been dealt with meanwhile
             if declared is None or declared.cluster != cluster:
                 await self._note(cluster, replace(due, is_waiting=False))
             elif why := await self._start(due, declared):
@@ -150,6 +157,10 @@ class MaintenanceSchedules(Schedules):
         else:
             self._errors.pop(due.group, None)
         return ""
+
+
+def _is_of_managers(declared: _Declared | None) -> bool:
+    return declared is not None and declared.role is Role.MANAGER
 
 
 def _policy_of(document: SpecDocument) -> MaintenancePolicy | None:

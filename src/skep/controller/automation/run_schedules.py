@@ -19,7 +19,7 @@ from skep.store.documents import SCHEDULES_PATH, SpecDocument
 
 
 class RunSchedules(Schedules):
-    """They go by the name of the workload."""
+    """The schedules of jobs, each named by its workload."""
 
     path = SCHEDULES_PATH
     title = "job schedules"
@@ -42,7 +42,7 @@ class RunSchedules(Schedules):
             self._status.cache.changed(Key(Kind.WORKLOAD, name))
 
     def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
-        """The view of a schedule shows the pause of its stack."""
+        """Wake a workload's schedule after its change. A stack's change refreshes the views, which show its pause."""
         if key.kind is Kind.STACK:
             for name in (name for name in self._scheduler.names if name.startswith(f"{key.name}_")):
                 self._status.cache.changed(Key(Kind.WORKLOAD, name))
@@ -87,7 +87,7 @@ class RunSchedules(Schedules):
         return document is not None and bool((await suspension(self._catalog, document)).state)
 
     async def review(self, name: str, start: ScheduleStart | None) -> float:
-        """A failure explains why a job is overdue, so it has one of the two problems."""
+        """Report a failed or an overdue job. A failure explains why it is overdue, so it gets only one problem."""
         problem = None
         late_s = math.inf
         if start:

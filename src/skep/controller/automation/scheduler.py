@@ -26,7 +26,7 @@ from skep.ports import Clock
 from skep.system.logs import log
 
 WHO = "schedule"
-
+"""The requester that users see for scheduled work."""
 
 HELD_S = 1.0
 """The pause between two looks at a due time that is held. A round of maintenance leaves 3 s between two nodes."""
@@ -52,7 +52,10 @@ class Schedule:
 
 
 class Schedules(Protocol):
-    """All schedules of one kind, by name. `path` is the store prefix of their starts, and `title` is for users."""
+    """The source of all schedules of one kind, by name, and the executor of their due times.
+
+    `path` is the store prefix of their starts, and `title` is for users.
+    """
 
     path: str
     title: str
@@ -61,20 +64,30 @@ class Schedules(Protocol):
         """Wake the scheduler after each change from now on."""
 
     async def unannounced(self) -> Collection[str]:
-        """The schedules that have changed since the last call, and for which `wake` was not called."""
+        """The schedules that have changed since the last call, and for which `Scheduler.wake` was not called."""
         return ()
 
-    async def find(self, name: str) -> Schedule | None: ...
+    async def find(self, name: str) -> Schedule | None:
+        """The schedule as it is declared now, or None if there is none of this name."""
+        ...
 
-    async def take(self, name: str, step: Step) -> None: ...
+    async def take(self, name: str, step: Step) -> None:
+        """Carry out one decision about a due time."""
+        ...
 
     async def review(self, name: str, start: ScheduleStart | None) -> float:
-        """Called once the due times so far are dealt with, or the schedule is gone. Returns when to call it again."""
+        """Update the schedule's problems, once its due times so far are dealt with, or it is gone.
+
+        Returns the wall time at which to call this again.
+        """
         return math.inf
 
 
 class Scheduler:
-    """A leader task. Between due times, it reads nothing and calls no engine."""
+    """The leader's task that deals with the due times of one kind of schedules.
+
+    Between due times, it reads nothing and calls no engine. While the site is paused after a rebuild, nothing is due.
+    """
 
     def __init__(
         self, store: LeaderStore, schedules: Schedules, pause: SitePause, supervisor: Supervisor, clock: Clock
@@ -97,6 +110,7 @@ class Scheduler:
         return self._wake_s.keys()
 
     def wake(self, name: str) -> None:
+        """Have the schedule looked at now, as after a change."""
         self._wake_s[name] = -math.inf
         self.alarm.ring()
 
@@ -126,28 +140,29 @@ class Scheduler:
         while True:
             retry_s = await self._note_changes()
             now_s = self._clock.wall_s()
-            due = [name for name, wake_s in self._wake_s.items() if wake_s <= now_s or now_s < before_s]
+            was_clock_set_back = now_s < before_s
+            due = [name for name, wake_s in self._wake_s.items() if wake_s <= now_s or was_clock_set_back]
             for first in range(0, len(due), AT_ONCE):
                 await asyncio.gather(*map(self._handle, due[first : first + AT_ONCE]))
             before_s = now_s
             await self.alarm.wait(min([retry_s, *self._wake_s.values()]))
 
     async def _note_changes(self) -> float:
-        """Returns the time to try again, or infinity."""
+        """Wake the schedules that have changed unannounced. Returns when to try again after an error, or infinity."""
         with self._supervisor.guard(self._schedules.title):
             self._wake_s |= dict.fromkeys(await self._schedules.unannounced(), -math.inf)
             return math.inf
         return self._clock.wall_s() + RETRY_S
 
     async def _handle(self, name: str) -> None:
-        """A failure delays only this schedule. A wake-up that arrives meanwhile is kept."""
+        """Advance one schedule, and set the time of its next look. A failure delays only this schedule."""
         self._wake_s[name] = math.inf
         with self._supervisor.guard(self._schedules.title, name) as attempt:
             async with asyncio.timeout(LATE_MAX_S):
                 wake_s = await self._advance(name)
         if attempt.error:
             wake_s = self._clock.wall_s() + RETRY_S
-        if self._wake_s[name] == math.inf:
+        if self._wake_s[name] == math.inf:  # otherwise a wake-up has arrived meanwhile, and is kept
             if wake_s is None:
                 del self._wake_s[name]
             else:
@@ -164,7 +179,7 @@ class Scheduler:
             await self._starts.put(name, None)
             await self._schedules.review(name, replace(schedule.start, since_s=self._clock.wall_s()))
             return math.inf
-        start = await self._start_of(name, schedule.start)
+        start = await self._stored_start(name, schedule.start)
         facts = ScheduleFacts(
             timetable(start.schedule, start.timezone),
             max(start.since_s, schedule.last_due_s),
@@ -179,9 +194,10 @@ class Scheduler:
         now_s = self._clock.wall_s()
         with suppress(NotFoundError):  # deleted meanwhile
             for step in decide(facts, now_s):
-                await self._take(name, step, start)
+                await self._carry_out(name, step, start)
         wake_s = min(next_run_s(facts.timetable, facts.done_s, now_s), await self._schedules.review(name, start))
-        if facts.hold and next_run_s(facts.timetable, facts.done_s, facts.done_s) <= now_s:
+        is_due_time_held = facts.hold and next_run_s(facts.timetable, facts.done_s, facts.done_s) <= now_s
+        if is_due_time_held:
             if not facts.last_hold:
                 log.info("a due time waits", schedule=name, reason=facts.hold)
             self._holds[name] = facts.hold
@@ -190,15 +206,19 @@ class Scheduler:
             return min(wake_s, now_s + self._observed_s - self._clock.monotonic_s())
         return wake_s
 
-    async def _start_of(self, name: str, declared: ScheduleStart) -> ScheduleStart:
-        """A new or changed schedule starts with its revision. It is stored, because revisions are pruned."""
+    async def _stored_start(self, name: str, declared: ScheduleStart) -> ScheduleStart:
+        """The time from which the schedule's due times count.
+
+        A new or changed schedule starts with its revision. That time is stored, because revisions are pruned.
+        """
         new = replace(declared, since_s=min(self._clock.wall_s(), self.pause.counted_from_s(declared.since_s)))
-        if (known := await self._starts.get(name)) and replace(known, since_s=new.since_s) == new:
+        known = await self._starts.get(name)
+        if known and replace(known, since_s=new.since_s) == new:  # the schedule itself is unchanged
             return known
         await self._starts.put(name, new)
         return new
 
-    async def _take(self, name: str, step: Step, start: ScheduleStart) -> None:
+    async def _carry_out(self, name: str, step: Step, start: ScheduleStart) -> None:
         if isinstance(step, Rewind):
             log.warning("the clock was set back, so a schedule starts anew", schedule=name)
             await self._starts.put(name, replace(start, since_s=step.to_s))

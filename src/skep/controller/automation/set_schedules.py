@@ -18,7 +18,10 @@ from skep.store.documents import STACK_SCHEDULES_PATH
 
 
 class SetSchedules(Schedules):
-    """They go by `schedule_name`. `StackTransfers` skips a due time that meets a transfer of its own kind."""
+    """The backup and drill schedules of stacks, each named by `schedule_name`.
+
+    `StackTransfers` skips a due time that meets a transfer of its own kind.
+    """
 
     path = STACK_SCHEDULES_PATH
     title = "stack schedules"
@@ -76,8 +79,10 @@ class SetSchedules(Schedules):
                 await self._transfers.rewind(covered.name, kind, to_s)
 
     async def _start(self, request: StackTransferRequest) -> None:
-        """If another kind has started since the decision, the due time stays open."""
+        """Start the transfer of a due time. If another kind has started since the decision, the time stays due."""
         async with self._starting[request.stack]:
-            is_held = hold_of(self._records.of(request.stack), request.kind)
-            if is_held or (await self._transfers.start(request)).kind is not request.kind:
-                self._wake(schedule_name(request.stack, request.kind))
+            if not hold_of(self._records.of(request.stack), request.kind):
+                transfer = await self._transfers.start(request)
+                if transfer.kind is request.kind:
+                    return
+            self._wake(schedule_name(request.stack, request.kind))
