@@ -9,9 +9,11 @@ from skep.model.state import ServiceImage
 
 @dataclass(frozen=True, slots=True)
 class Fill:
-    """One restore, which the deploy of `stack` starts. `nodes` has the ID of each volume's target.
+    """One restore of a rebuild, which the deploy of `stack` starts.
 
     id: of the set `backup`, or else of a single volume's snapshot.
+    time_s: the wall time of that backup.
+    nodes: for each volume, the ID of the node that gets it.
     """
 
     stack: str
@@ -24,7 +26,7 @@ class Fill:
 
 @dataclass(frozen=True, slots=True)
 class Rebuild:
-    """The choices of an unfinished rebuild. `images` are the recorded ones, by stack."""
+    """The stored choices of an unfinished rebuild. `images` has the digests that the sets have recorded, by stack."""
 
     fills: tuple[Fill, ...] = ()
     images: Mapping[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
@@ -32,7 +34,7 @@ class Rebuild:
 
 @dataclass(frozen=True, slots=True)
 class RebuildView:
-    """Lines for users: the `restores`, the `gaps` that will not come back, and `notes`."""
+    """The plan of a rebuild, as lines for users: the `restores`, the `gaps` that will not come back, and `notes`."""
 
     restores: tuple[str, ...] = ()
     gaps: tuple[str, ...] = ()

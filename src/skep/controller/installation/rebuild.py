@@ -1,4 +1,8 @@
-"""Looks at the nodes, repositories and registries for a rebuild, and stores its choices for `rebuild_gate.py`."""
+"""Prepares a rebuild, which brings an installation's data back to a new Swarm.
+
+It looks at the nodes, repositories and registries, and stores a backup and a node for each volume that is missing.
+`planner/installation/rebuild.py` chooses, and `rebuild_gate.py` later starts the restores.
+"""
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
@@ -39,7 +43,11 @@ from skep.ports import Clock
 
 @dataclass(slots=True)
 class _Images:
-    """`pinned` are by stack. No registry is known to have the `unknown` ones."""
+    """The images with which a rebuild starts the services.
+
+    pinned: by stack, the digests that its set has recorded.
+    unknown: the images that no registry is known to have.
+    """
 
     pinned: dict[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
     unknown: set[str] = field(default_factory=set)
@@ -48,7 +56,10 @@ class _Images:
 
 @dataclass(frozen=True, slots=True)
 class Rebuilds:
-    """`documents` has one, under the cluster's name, until the rebuild ends."""
+    """Begins, prepares and finishes the rebuild of a cluster.
+
+    `documents` has its choices, under the cluster's name, until it ends.
+    """
 
     cluster: str
     documents: Documents[Rebuild]
@@ -59,7 +70,7 @@ class Rebuilds:
     records: StackTransferRecords
     restic: ResticJobs
     clock: Clock
-    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def begin(self) -> None:
         """Count the rebuild as unfinished, even before it has chosen any data."""
@@ -68,24 +79,26 @@ class Rebuilds:
     async def prepare(
         self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str], at_s: float
     ) -> RebuildView:
-        """Choose the data of the stacks `only`, but not for the volumes `empty`. Their deploys then restore it.
+        """Choose the backups for the stacks in `only`, which their deploys then restore. Volumes in `empty` get none.
 
-        Raises RefusedError, and stores nothing, unless each volume with a policy exists or has a backup and a node.
+        Backups after `at_s` do not count, unless that is 0. Raises RefusedError, and stores nothing, unless each volume
+        with a policy exists or has a backup and a node.
         """
         workloads = [workload for stack in stacks for workload in workloads_of(stack, self.cluster)]
         covers = plans.covers_of(stacks, workloads)
         due = [cover for cover in covers if cover.stack in only]
-        async with self._turn:
+        async with self._lock:
             before = await self.documents.get(self.cluster) or Rebuild()
-            running = self._running(due)
+            running = self._running_transfers(due)
             findings = replace(await self._find(workloads, due, empty, before), at_s=at_s)
             fills = plans.choose_fills(findings)
             plans.require_same(fills, running)
             sets = await self._restored_by_hand(findings, set(only) - {fill.stack for fill in fills if fill.backup})
             sets += (fill.backup for fill in fills if fill.backup)
             images = await self._images(sets, [spec for spec in workloads if origin_of(spec).stack in only])
-            await self._give_up({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
+            await self._allow_empty_start({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
             await self._pin_found(findings)
+            # The choices for the other stacks stay as an earlier call has made them.
             later = {stack.name for stack in stacks}.difference(only)
             others = (fill for fill in before.fills if fill.stack in later)
             await self.documents.put(self.cluster, Rebuild((*others, *fills), {**before.images, **images.pinned}))
@@ -100,10 +113,10 @@ class Rebuilds:
         )
 
     async def finish(self) -> None:
-        """Let later deploys pass, and resolve their images as usual."""
+        """End the rebuild. Later deploys then pass, and resolve their images as usual."""
         await self.documents.put(self.cluster, None)
 
-    def _running(self, covers: Sequence[plans.Cover]) -> dict[str, tuple[str, str]]:
+    def _running_transfers(self, covers: Sequence[plans.Cover]) -> dict[str, tuple[str, str]]:
         """By volume, the ID of the backup that is being read, and the command that ends this."""
         found = {}
         for cover in covers:
@@ -127,14 +140,17 @@ class Rebuilds:
                 sets += [backup for backup in listing.sets if backup.id == last.set_id]
         return sets
 
-    async def _give_up(self, volumes: Collection[str]) -> None:
-        """Their first use would otherwise wait for a restore."""
+    async def _allow_empty_start(self, volumes: Collection[str]) -> None:
+        """Let these volumes start without their backups. Their first use would otherwise wait for a restore."""
         search = BackupSearch((await self.clusters.state(self.cluster)).id)
         for volume in sorted(volumes):
             await self.pins.transfers.change(self.cluster, volume, lambda document: replace(document, search=search))
 
     async def _pin_found(self, findings: Findings) -> None:
-        """A new volume of the same service could otherwise be pinned first, to another node."""
+        """Pin the volumes that exist already to their nodes.
+
+        A new volume of the same service could otherwise be pinned first, to another node.
+        """
         cluster = self.cluster
         pins = self.pins
         async with pins.lock(cluster):
@@ -149,6 +165,7 @@ class Rebuilds:
     async def _find(
         self, workloads: Sequence[WorkloadSpec], covers: Sequence[plans.Cover], empty: Collection[str], before: Rebuild
     ) -> Findings:
+        """Look for the volumes on the nodes, and list the repositories of the missing ones. Raises RefusedError."""
         await self.marks.recall(self.cluster)
         nodes = await (await self.clusters.manager(self.cluster)).nodes()
         volumes = sorted({volume for cover in covers for volume in linked(cover.volume, workloads)[0]})
@@ -172,7 +189,10 @@ class Rebuilds:
         return Findings(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
 
     async def _copies(self, volume: str, nodes: Sequence[Node]) -> tuple[frozenset[str], frozenset[str]]:
-        """The nodes with a whole copy, and those meant to get one. Records come last, as they precede a copy."""
+        """The IDs of the nodes with a whole copy of the volume, and of those that are meant to get one.
+
+        The records are read after the nodes, because a restore writes its record before it creates a copy.
+        """
         seen = await self.pins.look_for(self.cluster, volume, nodes)
         pin = (await self.pins.stored(self.cluster)).get(volume)
         document = self.pins.transfers.document(self.cluster, volume)
@@ -194,7 +214,7 @@ class Rebuilds:
         return whole, frozenset({pin.node_id}) if pin else seen.has
 
     async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | JobFailure:
-        """Not all nodes may reach the repository, or have its folder."""
+        """List a repository from the first node that can. Not all may reach it, or have its folder."""
         failure = JobFailure(Cause.NOT_STARTED, "no node is ready to run restic")
         for node in filter(is_open, nodes):
             outcome = await self.restic.listing(self.cluster, node.id, repository, ListSnapshots(), SEARCH_S)
@@ -206,7 +226,10 @@ class Rebuilds:
     # --- Registries
 
     async def _images(self, sets: Sequence[BackupSet], workloads: Sequence[WorkloadSpec]) -> _Images:
-        """Only a registry's answer gives a recorded digest up. A silent one may have it later."""
+        """Choose the digests that the sets have recorded, so that each service starts as it ran at the backup.
+
+        A digest is given up only if its registry answers that it lacks it. A silent one may have it later.
+        """
         recorded = plans.recorded_images(sets, workloads)
         answers = await self._look_up({recorded.get(workload.name, workload.image) for workload in workloads})
         images = _Images({backup.stack: () for backup in sets})
@@ -228,6 +251,7 @@ class Rebuilds:
         return images
 
     async def _look_up(self, images: Collection[str]) -> Mapping[str, PinnedImage | RegistryError | None]:
+        """Ask the registries for the images. None means that a registry lacks the image."""
         manager = await self.clusters.manager(self.cluster)
 
         async def answer(image: str) -> PinnedImage | RegistryError | None:

@@ -1,6 +1,7 @@
 """Holds the deploys of a rebuild until their data is back, and starts the restores that `rebuild.py` has chosen.
 
-A restore's ID has the deploy's generation. So a new leader finds it, and only a new deploy repeats a failed one.
+Each of these restores is a `Fill`. Its ID has the deploy's generation. So a new leader finds it, and only a new deploy
+repeats a failed one.
 """
 
 import asyncio
@@ -38,7 +39,10 @@ OWNER_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class RebuildGate:
-    """A gate of the stacks' reconciler. All stacks restore at once, and start in the order of their needs."""
+    """Tells the stacks' reconciler whether a deploy may go on, must wait or has failed. Without a rebuild, all go on.
+
+    All stacks restore at once, and start in the order of their needs.
+    """
 
     documents: Documents[Rebuild]
     catalog: SpecCatalog
@@ -52,7 +56,7 @@ class RebuildGate:
         if (rebuild := await self.documents.get(cluster)) is None:
             return Gated()
         stack = document.key.name
-        document = await self._with_images(document, cluster, rebuild)
+        document = await self._with_recorded_images(document, cluster, rebuild)
         chosen = {volume for fill in rebuild.fills for volume in fill.nodes}
         awaited = await self._unfilled(cluster, chosen & awaited_volumes(stack, await self.pins.declared(cluster)))
         fills = [
@@ -63,11 +67,13 @@ class RebuildGate:
         states = [*await asyncio.gather(*(self._advance(document, cluster, fill) for fill in fills))]
         if failures := [state.failure for state in states if state.failure]:
             return Gated(failure=f"no service was started: {'; '.join(failures)}")
-        if active := self.sets.records.of(stack).active:
-            states += [_restoring(active)] * (active.kind is StackTransferKind.RESTORE)
-        return states[0] if states else await self._after_needs(stack)
+        active = self.sets.records.of(stack).active
+        if active and active.kind is StackTransferKind.RESTORE:
+            states.append(_restoring(active))
+        return states[0] if states else await self._wait_for_needed_stacks(stack)
 
-    async def _with_images(self, document: SpecDocument, cluster: str, rebuild: Rebuild) -> SpecDocument:
+    async def _with_recorded_images(self, document: SpecDocument, cluster: str, rebuild: Rebuild) -> SpecDocument:
+        """Give the deploy the digests that the stack's set has recorded, unless a deploy has succeeded already."""
         deploy = current_deploy(document)
         wanted = wanted_workloads(document.spec, cluster)
         recorded = (image for image in rebuild.images.get(document.key.name, ()) if image.service in wanted)
@@ -81,7 +87,7 @@ class RebuildGate:
         return {volume for volume in sorted(volumes) if not await self._is_filled(cluster, volume)}
 
     async def _is_filled(self, cluster: str, volume: str) -> bool:
-        """A user's own restore counts too. A pin alone only names the node."""
+        """Whether the volume has its data on its node. A user's own restore counts too; a pin alone does not."""
         pin = (await self.pins.stored(cluster)).get(volume)
         record = self.pins.transfers.of(cluster, volume)
         if pin is None or record.active or record.damage:
@@ -90,18 +96,20 @@ class RebuildGate:
         seen = await self.pins.look_for(cluster, volume, nodes)
         if not (seen.has or seen.lacks):
             raise UnavailableError(f"cannot look for volume {volume} on node {pin.node_name}")
+        # A restore that has begun during the look may have created the volume, and not filled it yet.
         return bool(seen.has) and record == self.pins.transfers.of(cluster, volume)
 
     async def _advance(self, document: SpecDocument, cluster: str, fill: Fill) -> Gated:
+        """Start or follow one restore that the deploy waits for. The result holds or fails the deploy."""
         if fill.stack != document.key.name:
-            return await self._of_owner(document, fill)
+            return await self._wait_for_owner(document, fill)
         id = f"rebuild-{document.uid[:6]}-{document.generation}-{fill.id[:8]}"
         start = self._restore_set if fill.backup else self._restore_volume
         try:
             transfer = await start(document, cluster, fill, id)
         except (RefusedError, NotFoundError, NotReadyError, UnavailableError) as error:
             text = f"cannot restore {', '.join(fill.nodes)}: {'; '.join(str(error).splitlines())}"
-            may_pass = isinstance(error, NotReadyError | UnavailableError) and self._is_young(document)
+            may_pass = isinstance(error, NotReadyError | UnavailableError) and self._is_recent_deploy(document)
             return Gated(hold=text) if may_pass else Gated(failure=text)
         if transfer.is_active or not await self._unfilled(cluster, fill.nodes):
             return _restoring(transfer)
@@ -131,27 +139,30 @@ class RebuildGate:
         request = replace(request, snapshot=fill.id, force=is_partial or bool(record.damage), no_save=True, id=id)
         return record.active or await self.transfers.start(request)
 
-    async def _of_owner(self, document: SpecDocument, fill: Fill) -> Gated:
+    async def _wait_for_owner(self, document: SpecDocument, fill: Fill) -> Gated:
+        """Wait for the other stack that restores a shared volume. Fail if that is not being deployed."""
         owner = await self.catalog.get(Key(Kind.STACK, fill.stack))
         volumes = ", ".join(fill.nodes)
-        if (owner and _is_deploying(owner)) or self._is_young(document):
+        if (owner and _is_deploying(owner)) or self._is_recent_deploy(document):
             return Gated(hold=f"waits for stack {fill.stack} to restore {volumes}")
         return Gated(failure=f"stack {fill.stack} has not restored {volumes}")
 
-    def _is_young(self, document: SpecDocument) -> bool:
+    def _is_recent_deploy(self, document: SpecDocument) -> bool:
         return self.clock.wall_s() - document.history[0].when_s < OWNER_S
 
-    async def _after_needs(self, stack: str) -> Gated:
-        """An application would crash for as long as the restore of its database's stack takes."""
+    async def _wait_for_needed_stacks(self, stack: str) -> Gated:
+        """Hold the deploy until the stacks that it needs are back.
+
+        An application would otherwise crash for as long as the restore of its database's stack takes.
+        """
         documents = {found.key.name: found for found in await self.catalog.list(Kind.STACK) if not found.fault}
         needs = needs_of([stack_of(found.spec) for found in documents.values()])
         first = sorted(name for name in needs.get(stack, ()) if stack not in needs[name])
         if held := next((name for name in first if current_deploy(documents[name]).held), None):
             return Gated(failure=f"no service was started: it needs stack {held}, which has not come back")
         for name in (name for name in first if _is_deploying(documents[name])):
-            written = (
-                workload.history[0].when_s for workload in (await OwnedWorkloads(self.catalog).of(name)).values()
-            )
+            workloads = await OwnedWorkloads(self.catalog).of(name)
+            written = (workload.history[0].when_s for workload in workloads.values())
             if self.clock.wall_s() - max(written, default=self.clock.wall_s()) < START_S:
                 return Gated(hold=f"waits for stack {name} to come back")
         return Gated()

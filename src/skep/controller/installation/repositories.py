@@ -45,12 +45,15 @@ TRANSFERS_S = 120.0
 """How long a delivery waits for the repository's transfers."""
 
 _OPEN = ListSnapshots("-")
-"""No volume has this name, so the job's output stays small. It needs no lock."""
+"""The action that tests whether a repository opens. It needs no lock, and lists nothing: no volume has this name."""
 
 
 @dataclass(frozen=True, slots=True)
 class RepositoryDeliveries:
-    """Each request has all repositories of the folder, by name."""
+    """Plans and makes *deliveries*: the changes that give restic's jobs the folder's addresses and secrets.
+
+    An *offer* is one repository as the folder has it. Each request has the offers of all repositories, by name.
+    """
 
     cluster: str
     repositories: ResticRepositories
@@ -62,10 +65,13 @@ class RepositoryDeliveries:
     event_log: EventLog
     clock: Clock
     rng: Random
-    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def plan(self, offers: Mapping[str, RepositoryOffer]) -> list[RepositoryDelivery]:
-        """Runs no job. The server's settings may still be older than the offers."""
+        """List the repositories that a delivery would change, without running a job.
+
+        The server's settings may still be older than the offers.
+        """
         known = self.repositories.access.known
         existing = await self._secrets() if offers else {}
         changes = {name: change_of(known.get(name), self._access(name, offers[name]), existing) for name in offers}
@@ -75,10 +81,14 @@ class RepositoryDeliveries:
     async def deliver(
         self, offers: Mapping[str, RepositoryOffer], who: str, *, may_create: bool = True
     ) -> list[RepositoryDelivery]:
-        """One repository's failure does not stop the others. RefusedError unless the offers match the settings."""
-        if _outlines(offers) != _outlines(self.repositories.declared):
+        """Put the offers into effect, and remove the secrets of other repositories. One's failure does not stop the
+        rest.
+
+        Raises RefusedError unless the offers match the settings.
+        """
+        if _without_secret_values(offers) != _without_secret_values(self.repositories.declared):
             raise RefusedError("the leader's settings have other repositories than the folder. Run `skep install`")
-        async with self._turn:
+        async with self._lock:
             results = []
             for planned in await self.plan(offers):
                 if planned.name in offers:
@@ -90,9 +100,10 @@ class RepositoryDeliveries:
             return results
 
     async def _deliver(self, name: str, offer: RepositoryOffer, who: str, may_create: bool) -> RepositoryDelivery:
-        """The previous secrets stay, for a job that is just being created.
+        """Create one repository's secrets, test them, and switch to them.
 
-        Only a success removes older ones, since a restored store may not know the secrets that open the repository.
+        The previous secrets stay, for a job that is just being created. Only a success removes older ones, since a
+        restored store may not know the secrets that open the repository.
         """
         access = self._access(name, offer)
         before = self.repositories[name]
@@ -114,7 +125,10 @@ class RepositoryDeliveries:
     # --- Jobs
 
     async def _open(self, candidate: Repository, offer: RepositoryOffer, may_create: bool) -> RepositoryDelivery:
-        """Try on every node that takes jobs, since not all may reach the repository. Raises RefusedError."""
+        """Open the repository with the new secrets, or create it. Raises RefusedError.
+
+        This tries on every node that takes jobs, since not all may reach the repository.
+        """
         async with self.jobs.manager(self.cluster) as manager:
             nodes = [
                 node.id for node in await manager.nodes() if (node.state, node.availability) == ("ready", "active")
@@ -140,7 +154,12 @@ class RepositoryDeliveries:
         return RepositoryDelivery(candidate.name, RepositoryChange.CREATED, warnings)
 
     async def _create(self, candidate: Repository, offer: RepositoryOffer, node: str) -> Outcome:
-        """Two creations at once can damage a repository. So this takes over the job of an interrupted delivery."""
+        """Create the repository.
+
+        Two creations at once can damage it. So the job's name follows from the repository, and a repeated delivery
+        takes
+        over the job of an interrupted one.
+        """
         if await self._replaces_password(self.repositories[candidate.name], offer):
             raise RefusedError(
                 "its address has no repository now, so the new password cannot be tested. Check the storage for a "
@@ -155,7 +174,10 @@ class RepositoryDeliveries:
         return await self.restic.run(order, SEARCH_S)
 
     async def _await_transfers(self, name: str) -> None:
-        """All steps of a transfer must reach the same repository, and any transfer may create it."""
+        """Wait until no transfer uses the repository. Raises RefusedError after TRANSFERS_S.
+
+        All steps of a transfer must reach the same repository, and any transfer may create it.
+        """
         until_s = self.clock.monotonic_s() + TRANSFERS_S
         while busy := next((use for use in self.transfers.in_use() if use.repository == name), None):
             if self.clock.monotonic_s() >= until_s:
@@ -169,6 +191,7 @@ class RepositoryDeliveries:
         return self.hashes.keyed_hash(repr(facts))[-16:]
 
     def _access(self, name: str, offer: RepositoryOffer) -> RepositoryAccess:
+        """The offer as it is stored: with the names of the Swarm's secrets in place of their contents."""
         secrets = {item[0]: f"skep-{name[:40]}-{self._hash((name, item))}" for item in offer.secrets.items()}
         return RepositoryAccess(offer.url, offer.env, offer.network, secrets)
 
@@ -199,7 +222,7 @@ class RepositoryDeliveries:
         return {CONTROLLER_LABEL: self.jobs.controller, SECRET_LABEL: name}
 
     async def _remove_others(self, name: str, kept: Collection[str]) -> None:
-        """Remove the repository's delivered secrets. Docker keeps one that a job still uses."""
+        """Remove the repository's delivered secrets, except those `kept`. Docker keeps one that a job still uses."""
         async with self.jobs.manager(self.cluster) as manager:
             for secret in await manager.cluster_objects("secret"):
                 if secret.name not in kept and self._labels(name).items() <= secret.labels.items():
@@ -207,5 +230,5 @@ class RepositoryDeliveries:
                         await manager.remove_data(secret)
 
 
-def _outlines(repositories: Mapping[str, Repository | RepositoryOffer]) -> object:
+def _without_secret_values(repositories: Mapping[str, Repository | RepositoryOffer]) -> object:
     return {name: (given.url, given.env, given.network, {*given.secrets}) for name, given in repositories.items()}

@@ -22,12 +22,13 @@ AskServer = Callable[[str], Awaitable[ServerReply]]
 SERVERS = "the installed servers"
 """The name of this work."""
 
+# The pause between two looks at the servers: when all is well, and otherwise.
 LOOK_S = 30.0
 TROUBLED_LOOK_S = 3.0
 
 
 class InstalledServers:
-    """A leader task that calls no engine."""
+    """The leader's task that compares each manager's server with what the last install expects. It calls no engine."""
 
     def __init__(
         self,
@@ -50,10 +51,11 @@ class InstalledServers:
         self.listeners.append(self.alarm.ring)
 
     async def announce(self) -> ExpectedServers:
-        """Begin no new problem until `expect`, or until the install counts as interrupted."""
+        """Note that an install begins. No new problem is raised until `expect`, or until it counts as interrupted."""
         return await self.expect(replace(await self.expected(), installing_since_s=self._clock.wall_s()))
 
     async def expect(self, expected: ExpectedServers) -> ExpectedServers:
+        """Store what the servers should run from now on."""
         await self._documents.put(self._own.name, expected)
         return expected
 
@@ -61,7 +63,7 @@ class InstalledServers:
         return await self._documents.get(self._own.name) or self._first_install
 
     async def step(self) -> float:
-        """Returns the wall time of the next look."""
+        """Ask the servers, and update their problems. Returns the wall time of the next look."""
         managers = [node for node in self._monitor.nodes if node.group == self._own.name]
         asked = list(filter(self._must_serve, managers))
         expected = await self.expected()
@@ -74,13 +76,13 @@ class InstalledServers:
         return self._clock.wall_s() + (LOOK_S if is_calm else TROUBLED_LOOK_S)
 
     def _must_serve(self, node: NodeSummary) -> bool:
-        """A host that is down has a problem of its own."""
+        """Whether the manager's server should answer now. A host that is down or being maintained is excused."""
         last = self._rounds.of(node.cluster).last
         is_patched = last and last.round.state is RoundState.RUNNING and last.round.node_id == node.node_id
-        return node.state is NodeState.READY and not is_patched
+        return node.state is NodeState.READY and not is_patched  # a host that is down has a problem of its own
 
     def _needs_user(self, problem: ProblemView) -> bool:
-        """The mere start of an install resolves no alert."""
+        """Whether the problem already calls for a user. The mere start of an install must resolve no alert."""
         known = self._monitor.previous(problem)
         return known is not None and known.attention is Attention.NEEDS_YOU
 

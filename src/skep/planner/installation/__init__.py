@@ -1,1 +1,16 @@
-"""Decides the steps of `skep install`: survey.py reads the hosts, refusals.py guards, and steps.py plans."""
+"""Decides the steps of `skep install`, and when it must refuse. It does no I/O; `skep/installation/` does that.
+
+An *installation* is a folder with machines, settings, secrets and stacks, and the servers that run for it on the
+managers of a Swarm. The servers' *store* is in SQLite on one host, or in the Swarm. Each host has a *stamp* with the
+serial number of the last install, by which an older copy of the folder is noticed.
+
+Read the first three in this order:
+
+- `survey.py` sets the folder beside the states of the hosts, and draws the conclusions about the Swarm and the store.
+- `refusals.py` has the reasons to change nothing: above all a second Swarm, a second or empty store, or an old folder.
+- `steps.py` orders the steps, and `text.py` words them for the user.
+- `rebuild.py` chooses each volume's backup and node for `skep install --restore`.
+- `recovery.py` decides whether `skep recover` may revive a Swarm from one manager.
+
+An install keeps no journal. Its plan follows from the hosts' states alone, so the next run continues a killed one.
+"""

@@ -1,4 +1,8 @@
-"""Chooses the backup and the node for each volume that a rebuild must fill."""
+"""Chooses the backup and the node for each volume that a rebuild must fill.
+
+A rebuild, `skep install --restore`, brings an installation's data back to a new Swarm. A `Fill` is one of its restores:
+of a *set*, which is one backup of a whole stack, or of a single volume's snapshot.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -29,7 +33,7 @@ from skep.planner.volumes.pins import linked, pinned_by, unmet
 
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """A policy of `stack` for a volume. With `is_own` the volume has it, and is in no set."""
+    """A volume that a policy in `stack` backs up. With `is_own` the volume has its own policy, and is in no set."""
 
     volume: str
     stack: str
@@ -38,7 +42,7 @@ class Cover:
 
 
 def covers_of(stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec]) -> list[Cover]:
-    """A volume that several stacks write can have several."""
+    """List the backed-up volumes of the stacks. A volume that several stacks write can appear several times."""
     found = []
     for stack in stacks:
         own = backup_policies([*services_of(stack.name, workloads).values()])
@@ -79,7 +83,7 @@ def _rename(nodes: Sequence[Node]) -> str:
 
 
 def without_data(volumes: Collection[str]) -> str:
-    """The way past a backup that cannot be had."""
+    """The advice on how to go on without a backup that cannot be had."""
     return f"To start without this data, add {' '.join(f'--start-empty {volume}' for volume in sorted(volumes))}"
 
 
@@ -108,8 +112,8 @@ class Findings:
 
 
 def choose_fills(findings: Findings) -> list[Fill]:
-    """Raises RefusedError with a line for each volume that has no backup or no node."""
-    sources = {cover.volume: _source(findings, cover.volume) for cover in findings.missing}
+    """Choose the restores. Raises RefusedError with a line for each volume that has no backup or no node."""
+    sources = {cover.volume: _choose_backup(findings, cover.volume) for cover in findings.missing}
     found = {volume: source for volume, source in sources.items() if source}
     nodes, faults = _places(findings, found)
     if lacking := sources.keys() - found:
@@ -117,21 +121,30 @@ def choose_fills(findings: Findings) -> list[Fill]:
         faults.append(without_data(lacking))
     if faults:
         raise RefusedError("\n".join(dict.fromkeys(faults)))
+    by_backup = {source.id: source for source in found.values()}
     return [
         replace(fill, nodes={volume: nodes[volume] for volume in found if found[volume].id == id})
-        for id, fill in {source.id: source for source in found.values()}.items()
+        for id, fill in by_backup.items()
     ]
 
 
 def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) -> None:
-    """A deploy would accept the result of a running restore, although the plan names another backup."""
+    """Raise RefusedError if another backup than the chosen one is being restored: a deploy would accept its result.
+
+    `running` has, by volume, that backup's ID and the command that cancels its restore.
+    """
     chosen = {volume: fill.id for fill in fills for volume in fill.nodes}
     if cancels := sorted({cancel for volume, (id, cancel) in running.items() if chosen.get(volume, id) != id}):
         raise RefusedError(f"another backup is still being restored. Wait for it, or run {' and '.join(cancels)}")
 
 
-def _source(findings: Findings, volume: str) -> Fill | None:
-    """A policy may have changed its kind since the last backup. A member prefers its set, which matches the rest."""
+def _choose_backup(findings: Findings, volume: str) -> Fill | None:
+    """Choose a volume's backup: the one whose restore has begun, or else the newest.
+
+    Both sets and single snapshots count, since a policy may have changed its kind. But a member of a set prefers the
+    set,
+    which matches the stack's other volumes.
+    """
     covers = [cover for cover in findings.missing if cover.volume == volume]
     earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))
     if begun := [fill for fill in earlier if volume in fill.nodes and not findings.at_s and _exists(findings, fill)]:
@@ -142,12 +155,13 @@ def _source(findings: Findings, volume: str) -> Fill | None:
         backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack, findings.at_s)
         if backup and any(part.volume == volume for part in backup.parts):
             sets.append(Fill(cover.stack, cover.repository, backup.id, backup.time_s, backup))
-        snapshots = _singles(findings, cover.repository, volume)
+        snapshots = _volume_snapshots(findings, cover.repository, volume)
         singles += (Fill(cover.stack, cover.repository, snapshot.id, snapshot.time_s) for snapshot in snapshots)
-    return max(sets + singles if covers[0].is_own else sets or singles, key=lambda fill: fill.time_s, default=None)
+    candidates = (sets + singles) if covers[0].is_own else (sets or singles)
+    return max(candidates, key=lambda fill: fill.time_s, default=None)
 
 
-def _singles(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
+def _volume_snapshots(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
     wanted = (findings.cluster, volume, SnapshotKind.BACKUP)
     listed = findings.listings[repository].snapshots
     in_time = (snapshot for snapshot in listed if is_by(snapshot, findings.at_s))
@@ -155,12 +169,14 @@ def _singles(findings: Findings, repository: str, volume: str) -> list[Snapshot]
 
 
 def _exists(findings: Findings, fill: Fill) -> bool:
+    """Whether the backup of an earlier choice is still whole in its repository."""
     listing = findings.listings.get(fill.repository, Listing(()))
     whole = (backup.id for backup in listing.sets if backup.is_whole)
     return fill.id in (*whole, *(snapshot.id for snapshot in listing.snapshots))
 
 
 def _no_backup(findings: Findings, cover: Cover) -> str:
+    """Say why a volume has no backup to restore."""
     listing = findings.listings[cover.repository]
     cluster = findings.cluster
     if cluster not in (clusters := {snapshot.cluster for snapshot in listing.snapshots}):
@@ -185,7 +201,7 @@ def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, 
         kept = sorted(together.intersection(findings.holders))
         if beside := [node for node in fitting if all(node.id in findings.holders[other] for other in kept)]:
             own = {other: sources[other] for other in together if other in sources}
-            places |= dict.fromkeys(own, _best(findings, own, beside, Counter(places.values())).id)
+            places |= dict.fromkeys(own, _best_node(findings, own, beside, Counter(places.values())).id)
         elif fitting:
             faults.append(f"volume {volume} must be beside {', '.join(kept)}, where its services cannot run")
         else:
@@ -195,8 +211,12 @@ def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, 
     return places, faults
 
 
-def _best(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
-    """Continue a copy. Or return to the host of the same name, at which DNS may point. Or spread the volumes."""
+def _best_node(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
+    """Choose the node for volumes that belong together. `given` counts those that each node has got so far.
+
+    A node on which a copy has begun comes first, then the host of the same name as before, at which DNS may point, and
+    then the one with the fewest volumes.
+    """
     partial = {id for volume in sources for id in findings.partial.get(volume, ())}
     begun = partial or {fill.nodes[volume] for volume, fill in sources.items() if volume in fill.nodes}
     parts = (part for fill in sources.values() if fill.backup for part in fill.backup.parts)
@@ -243,9 +263,9 @@ def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
     yield f"stack/{fill.stack}: {backup}, {age} old, from repository {fill.repository}"
     for volume, id in fill.nodes.items():
         part = next((part for part in fill.backup.parts if part.volume == volume), None) if fill.backup else None
-        what = (
-            f" ({'dump' if part.is_dump else 'files'}, {size_text(part.size_bytes)}, from {part.node})" if part else ""
-        )
+        what = ""
+        if part:
+            what = f" ({'dump' if part.is_dump else 'files'}, {size_text(part.size_bytes)}, from {part.node})"
         yield f"  {volume}{what}: to node {names[id]}"
 
 
@@ -255,7 +275,7 @@ def fill_warnings(fill: Fill, findings: Findings) -> Iterator[str]:
         yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
     if fill.backup is None:
         [volume] = fill.nodes
-        if len({snapshot.origin for snapshot in _singles(findings, fill.repository, volume)}) > 1:
+        if len({snapshot.origin for snapshot in _volume_snapshots(findings, fill.repository, volume)}) > 1:
             yield f"several Swarms named {findings.cluster} have backed up volume {volume}. This takes the newest"
         return
     yield from passed_over(findings.listings[fill.repository], fill.backup, findings.at_s, is_rebuild=True)

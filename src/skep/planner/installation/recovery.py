@@ -12,7 +12,10 @@ from skep.planner.quorum import majority
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """`managers` is the number that the Swarm had, and `lost` are those that no longer answer as managers."""
+    """The plan to revive a Swarm from the manager `survivor`.
+
+    `managers` is the number that the Swarm had, and `lost` are those that no longer answer as managers.
+    """
 
     survivor: str
     managers: int
@@ -22,9 +25,11 @@ class Recovery:
 def plan_recovery(
     hosts: Sequence[HostState], silent: Mapping[str, str], denying: Collection[str], wanted: str
 ) -> Recovery:
-    """Raises RefusedError while a majority of the managers may be alive.
+    """Choose the manager to recover from. Raises RefusedError while a majority of the managers may be alive.
 
-    `hosts` are the Swarm's nodes. Those of `silent` that are `denying` a login are on. `wanted` is an address or empty.
+    hosts: the Swarm's nodes that have answered. `silent` has the errors of the others.
+    denying: the silent hosts that have refused a login, and so are on.
+    wanted: the address that the user has chosen, or empty.
     """
     if split := split_refusal(hosts):
         raise RefusedError("\n".join(split))

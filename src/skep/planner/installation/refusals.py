@@ -1,4 +1,7 @@
-"""The reasons to change nothing: a second Swarm, a second or empty store, an old folder, or an unfit host."""
+"""Finds the reasons why `skep install` must change nothing, and words each with its remedy.
+
+The main ones are a second Swarm, a second or empty store, an old copy of the folder, and an unfit host.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -12,17 +15,25 @@ _TABLES = ("clusters.", "notify.", "repositories.")
 
 
 def refusals(survey: InstallationSurvey) -> list[str]:
-    """All reasons. The store is judged only once the Swarm is certain."""
+    """The lines of all reasons, or none. The store is judged only once the Swarm is certain."""
     if not survey.listed:
-        return ["no host answers:", *_silence(survey)]
+        return ["no host answers:", *_skipped_lines(survey)]
     if survey.consent.restore and not survey.rebuilds and (survey.misplaced or not survey.is_own):
         return [running_site_refusal(survey)]
     unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
-    deeper = [*_strangers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
-    return [*unfit, *_age(survey), *deeper, *_succession(survey), *_copy(survey), *_open_rebuild(survey)]
+    # Each of these checks relies on the ones before it, so only the first that refuses is shown.
+    deeper = [*_foreign_servers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
+    return [
+        *unfit,
+        *_old_folder_or_program(survey),
+        *deeper,
+        *_succession(survey),
+        *_copied_folder(survey),
+        *_open_rebuild(survey),
+    ]
 
 
-def _silence(survey: InstallationSurvey) -> list[str]:
+def _skipped_lines(survey: InstallationSurvey) -> list[str]:
     return [f"  {about(address, why)}" for address, why in survey.skipped.items()]
 
 
@@ -32,6 +43,7 @@ def about(address: str, text: str) -> str:
 
 
 def _host_faults(survey: InstallationSurvey, host: HostState) -> Iterator[str]:
+    """Why a listed host cannot take its role."""
     if host.address not in host.addresses:
         yield (
             f"{host.hostname} does not have this address; it has {', '.join(host.addresses) or 'none'}. In "
@@ -53,7 +65,8 @@ def _host_faults(survey: InstallationSurvey, host: HostState) -> Iterator[str]:
         yield from platform_of(host).faults() if host.python else ["a manager needs python3: install it"]
 
 
-def _strangers(survey: InstallationSurvey) -> Iterator[str]:
+def _foreign_servers(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse the hosts of another installation, and those with a skep that cannot be adopted."""
     for host in survey.hosts:
         if host.stamp and host.stamp.installation != survey.wanted.stamp.installation:
             yield f"{host.address} belongs to another installation. Use its folder, or run `skep uninstall` there"
@@ -64,17 +77,19 @@ def _strangers(survey: InstallationSurvey) -> Iterator[str]:
 
 
 def _succession(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse to retire a manager while a new one, which is to take over, cannot be reached."""
     known = {address for host in survey.hosts for address in host.swarm.managers}
     absent = [address for address in survey.wanted.managers if address in survey.skipped]
     missing = [address for address in absent if address not in known] if survey.managers else absent
     if missing and survey.retiring:
         yield f"{named(survey.retiring)} must stay a manager until {', '.join(missing)} can run a server:"
-        yield from _silence(survey)
+        yield from _skipped_lines(survey)
 
 
-def _copy(survey: InstallationSurvey) -> Iterator[str]:
-    """A copy of the folder for a second site still records the hosts of the first, and would drain them."""
-    kept, dropped = (named(host for host in hosts if host.swarm.id) for hosts in (survey.listed, survey.unlisted))
+def _copied_folder(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse a copy of the folder for a second site. It still records the hosts of the first, and would drain them."""
+    kept = named(host for host in survey.listed if host.swarm.id)
+    dropped = named(host for host in survey.unlisted if host.swarm.id)
     if dropped and survey.consent.new_swarm:
         yield (
             f"--new-swarm cannot found one: {kept} still is in the Swarm of {dropped}. For a second site, list only "
@@ -109,7 +124,7 @@ def _open_rebuild(survey: InstallationSurvey) -> Iterator[str]:
 # --- An old folder or program undoes nothing
 
 
-def _age(survey: InstallationSurvey) -> Iterator[str]:
+def _old_folder_or_program(survey: InstallationSurvey) -> Iterator[str]:
     own = survey.wanted.stamp
     last = _last_stamp(own, survey.hosts)
     if survey.consent.overwrite:
@@ -124,6 +139,7 @@ def _age(survey: InstallationSurvey) -> Iterator[str]:
 
 
 def _last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:
+    """The newest stamp of this installation on the hosts. Of two with one serial, that of another change counts."""
     stamps = [host.stamp for host in hosts if host.stamp and host.stamp.installation == own.installation]
     return max(stamps, key=lambda stamp: (stamp.serial, stamp.change != own.change), default=own)
 
@@ -139,7 +155,7 @@ def old_folder_refusal(own: Stamp, hosts: Sequence[HostState]) -> Iterator[str]:
 
 
 def release_order(version: str) -> tuple[tuple[int, ...], bool]:
-    """Sorts `0.9.0` before `0.10.0.dev0`, and that before `0.10.0`."""
+    """A sort key for versions. It puts `0.9.0` before `0.10.0.dev0`, and that before `0.10.0`."""
     numbers = re.split(r"[^\d.]", version)[0]
     return tuple(map(int, re.findall(r"\d+", numbers))), numbers == version.partition("+")[0]
 
@@ -148,6 +164,7 @@ def release_order(version: str) -> tuple[tuple[int, ...], bool]:
 
 
 def _swarm(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse unless the hosts are in the one Swarm that the folder knows, or may safely found one."""
     recorded = survey.wanted.swarm_id
     found = survey.swarm_ids
     if survey.founds:
@@ -156,7 +173,8 @@ def _swarm(survey: InstallationSurvey) -> Iterator[str]:
         yield "the hosts are in different Swarms. Unlist those of the wrong one, or run `docker swarm leave` on them:"
         for id in sorted(found):
             members = named(host for host in survey.hosts if host.swarm.id == id)
-            yield f"  {id}{' (recorded in the folder)' * (id == recorded)}: {members}"
+            remark = " (recorded in the folder)" if id == recorded else ""
+            yield f"  {id}{remark}: {members}"
     elif split := split_refusal(survey.hosts):
         yield from split
     elif recorded and recorded not in found:
@@ -169,7 +187,7 @@ def _swarm(survey: InstallationSurvey) -> Iterator[str]:
             "no manager of the Swarm answers with a quorum, so its store cannot be read. List its managers, and bring "
             "them back. If all are gone for good, run `docker swarm leave --force` on the others, and add --new-swarm"
         )
-        yield from _silence(survey)
+        yield from _skipped_lines(survey)
 
 
 def split_refusal(hosts: Sequence[HostState]) -> list[str]:
@@ -185,12 +203,13 @@ def split_refusal(hosts: Sequence[HostState]) -> list[str]:
 
 
 def _founding(survey: InstallationSurvey) -> Iterator[str]:
-    """A first server that was started earlier may be installing Docker. It makes the same check before it founds."""
+    """Refuse to found a Swarm while a host may be in one, or if the installation has had one."""
+    # A first server that was started earlier may be installing Docker. It makes the same check before it founds.
     is_resumed = any(host.setup for host in survey.keepers)
     unknown = [host for host in survey.hosts if host.swarm.membership is not Membership.NONE and not is_resumed]
     if survey.silent or unknown:
         yield "skep founds a Swarm only if all hosts answer, because any of them may be in one:"
-        yield from _silence(survey)
+        yield from _skipped_lines(survey)
         yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
     if not survey.had_swarm and survey.silent.keys() - set(survey.wanted.listed):
         yield "To forget the hosts that machines.yaml no longer lists, add --new-swarm"
@@ -205,6 +224,7 @@ def _founding(survey: InstallationSurvey) -> Iterator[str]:
 
 
 def _adoption(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse to take over a Swarm or a server without `--adopt`, or if that would lose its store or settings."""
     units = {host.address: host.foreign for host in survey.hosts if host.foreign}
     is_new = not survey.founds and not survey.is_own
     if not survey.consent.adopt:
@@ -226,6 +246,7 @@ def _adoption(survey: InstallationSurvey) -> Iterator[str]:
 
 
 def _unseen_servers(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse to adopt a Swarm that another skep may manage."""
     managers = {address for host in survey.hosts if host.swarm.has_quorum for address in host.swarm.managers}
     if unasked := sorted(managers.difference(addresses(survey.managers))):
         yield f"--adopt must ask every manager for a skep: {', '.join(unasked)} must be listed as one, and answer"
@@ -249,9 +270,12 @@ def dropped_settings(survey: InstallationSurvey) -> list[str]:
 
 
 def _store(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse unless there is exactly one store that the servers can use, or none is expected."""
     keepers = survey.keepers
     if len(keepers) > 1 or (keepers and survey.sharing):
-        places = [f"in SQLite on {host.address}" for host in keepers] + ["in the Swarm"] * bool(survey.sharing)
+        places = [f"in SQLite on {host.address}" for host in keepers]
+        if survey.sharing:
+            places.append("in the Swarm")
         yield f"there are several stores: {' and '.join(places)}. {_GIVE_UP}"
     elif keepers and keepers[0] in survey.retiring and not is_manager(keepers[0]):
         yield f"{named(keepers)} keeps the store, and can hand it over only as a manager. List it as one. {_GIVE_UP}"
@@ -259,7 +283,7 @@ def _store(survey: InstallationSurvey) -> Iterator[str]:
         yield f"no server can run on a listed manager. List {named(filter(is_manager, survey.hosts))} as one for now"
     elif not (survey.founds or keepers or survey.sharing) and (survey.skipped or survey.swarm_stores is None):
         yield "the store cannot be read, or is on a host that does not answer. skep starts no empty one in its place"
-        yield from _silence(survey)
+        yield from _skipped_lines(survey)
         yield "If such a host is gone for good, remove it from machines.yaml and installation.json, and add --adopt"
     elif is_store_lost(survey) and not survey.consent.adopt:
         yield (

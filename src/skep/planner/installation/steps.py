@@ -65,7 +65,11 @@ STARTS = (Act.REVIVE, Act.REPAIR, Act.UPDATE, Act.START, Act.MOVE)
 
 
 def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, must_stamp: bool = False) -> InstallPlan:
-    """For a survey without refusals. `must_stamp`: there is a change without a step, such as a stack."""
+    """Plan the install of a survey that has no refusals. Without a quorum, it only starts stopped servers.
+
+    machines_differ: the folder's machines differ from those in the store.
+    must_stamp: there is a change without a step, such as a stack.
+    """
     servers = _present_servers(survey)
     store = StoreKind.SWARM if survey.is_shared else StoreKind.SQLITE
     if not survey.founds and not survey.has_quorum:
@@ -74,7 +78,8 @@ def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, m
         return InstallPlan(_prepared(survey, work, store), store, is_partial=True)
     added = [host for host in survey.managers if host not in servers]
     staying = survey.old_managers if added else []
-    last = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
+    # Several servers cannot share SQLite, so a further one moves the store into the Swarm.
+    final_store = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
     must_join = machines_differ or bool(survey.misplaced) or not survey.wanted.swarm_id
     has_leavers = bool(survey.retiring or survey.unlisted or survey.silent.keys() - set(survey.wanted.listed))
     source = survey.wanted.source
@@ -82,21 +87,22 @@ def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, m
     work += _server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))
     if added or (must_join and not has_leavers):
         work += _step(Act.JOIN, servers, store)
-    movers = [host for host in servers if last is not store and not host.is_moving]
-    work += _step(Act.BACK_UP, () if survey.founds else filter(store_of, movers), store)
-    work += _step(Act.CHECK, (*movers, *added), last)
-    work += [*_step(Act.MOVE, movers, last), *_step(Act.START, added, last)]
+    movers = [host for host in servers if final_store is not store and not host.is_moving]
+    if not survey.founds:
+        work += _step(Act.BACK_UP, filter(store_of, movers), store)
+    work += _step(Act.CHECK, (*movers, *added), final_store)
+    work += [*_step(Act.MOVE, movers, final_store), *_step(Act.START, added, final_store)]
     if has_leavers:
-        work += [*_step(Act.RETIRE, survey.retiring, last), *_step(Act.LEAVE, survey.managers, last)]
-        work.append(InstallStep(Act.RELEASE, addresses(survey.unlisted), last))
+        work += [*_step(Act.RETIRE, survey.retiring, final_store), *_step(Act.LEAVE, survey.managers, final_store)]
+        work.append(InstallStep(Act.RELEASE, addresses(survey.unlisted), final_store))
     if has_leavers or any(step.act in STARTS for step in work):
-        work += _step(Act.VERIFY, survey.managers, last)
-    work += _step(Act.REMOVE_SOURCE, (host for host in survey.managers if host.has_source and not source), last)
-    return InstallPlan(_prepared(survey, work, last, must_stamp=must_stamp), last, addresses(staying))
+        work += _step(Act.VERIFY, survey.managers, final_store)
+    work += _step(Act.REMOVE_SOURCE, (host for host in survey.managers if host.has_source and not source), final_store)
+    return InstallPlan(_prepared(survey, work, final_store, must_stamp=must_stamp), final_store, addresses(staying))
 
 
 def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[InstallStep]:
-    """No step for no hosts."""
+    """A list with one step for these hosts, or an empty one if there are none."""
     found = addresses(hosts)
     return [InstallStep(act, found, store)] if found else []
 
@@ -112,7 +118,10 @@ def _present_servers(survey: InstallationSurvey) -> list[HostState]:
 def _server_steps(
     survey: InstallationSurvey, servers: Sequence[HostState], store: StoreKind, *, tries_logins: bool
 ) -> Iterator[InstallStep]:
-    """Repair first. Then change one server at a time, the leader last, so that a failure leaves the rest untouched."""
+    """The steps that repair, update and start the present servers.
+
+    Repairs come first. Then one server changes at a time, the leader last, so that a failure leaves the rest untouched.
+    """
     logins = _step(Act.TRY_LOGINS, survey.managers if tries_logins else (), store)
     if moving := [host for host in servers if host.is_moving]:
         yield from (*_step(Act.CHECK, moving, StoreKind.SWARM), *_step(Act.MOVE, moving, StoreKind.SWARM), *logins)
@@ -123,7 +132,8 @@ def _server_steps(
     outdated = [host for host in differing if host.is_up or host.foreign]
     broken = [host for host in old if host not in outdated and (not host.is_up or host.is_switching)]
     yield from _step(Act.CHECK, (*broken, *outdated, *new), store)
-    yield from _step(Act.TRY_BACKUP, () if outdated else differing[:1], store)
+    if not outdated:
+        yield from _step(Act.TRY_BACKUP, differing[:1], store)
     yield from (InstallStep(Act.REPAIR, (host.address,), store) for host in broken)
     yield from logins
     yield from _step(Act.BACK_UP, outdated[-1:], store)
@@ -139,7 +149,7 @@ def leads(host: HostState) -> bool:
 def _prepared(
     survey: InstallationSurvey, work: Sequence[InstallStep], store: StoreKind, *, must_stamp: bool = False
 ) -> tuple[InstallStep, ...]:
-    """Put the serial, the keys and the uploads before the work."""
+    """Put the stamp with the folder's serial, the SSH keys and the uploads before the work."""
     checked = {address for step in work if step.act is Act.CHECK for address in step.hosts}
     lacking = [host for host in survey.hosts if survey.wanted.build not in host.builds or host in survey.stranded]
     steps = [

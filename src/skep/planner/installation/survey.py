@@ -1,4 +1,6 @@
-"""The wishes of a folder beside the states of its hosts, and the conclusions about the Swarm and the store."""
+"""Sets what an installation's folder asks for beside the states of its hosts, and concludes where the Swarm and store
+are.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -11,7 +13,7 @@ from skep.model.source import SourceOptions
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """The flags that each waive a refusal."""
+    """The flags of `skep install` that each waive a refusal."""
 
     adopt: bool = False
     overwrite: bool = False
@@ -25,12 +27,13 @@ class Consent:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The folder, and the program that installs it.
+    """What the folder asks for, and the program that installs it.
 
     stamp: the folder's last change, with this program's version.
     swarm_id, controller: as the folder records them.
+    managers, workers: the hosts' addresses.
     need_docker: the hosts on which skep may not install it.
-    digest: of the settings for an address, a kind of store and a controller name.
+    digest: hashes the settings for an address, a kind of store and a controller name.
     settings: the names of the folder's settings, as in `ForeignSkep`.
     """
 
@@ -53,7 +56,11 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class InstallationSurvey:
-    """`hosts` have answered, and `silent` has the errors of the others. Both include hosts that are listed no more."""
+    """All facts from which an install is planned or refused.
+
+    `hosts` have answered, and `silent` has the errors of the others, by address. Both include hosts that the folder
+    lists no more.
+    """
 
     wanted: Wanted
     consent: Consent
@@ -88,7 +95,7 @@ class InstallationSurvey:
 
     @property
     def skipped(self) -> dict[str, str]:
-        """The reasons by address. A node whose Engine fails still gets the managers' keys."""
+        """Why hosts are left out, by address. A node whose Engine fails still gets the managers' keys."""
         stuck = filter(_is_stuck, self.hosts)
         return {**self.silent, **{host.address: f"its Docker is not ready: {host.swarm.error}" for host in stuck}}
 
@@ -112,7 +119,7 @@ class InstallationSurvey:
 
     @property
     def founds(self) -> bool:
-        """Whether no host is known to be in a Swarm."""
+        """Whether this install would found a Swarm, because no host is known to be in one."""
         return not self.swarm_ids
 
     @property
@@ -132,7 +139,8 @@ class InstallationSurvey:
     def is_rebuild_open(self) -> bool:
         """Whether an earlier `--restore` has not finished. Only its own members speak for a Swarm."""
         stamps = [host.stamp for host in self.hosts if host.stamp and (host.swarm.id or self.founds)]
-        return max(((stamp.serial, stamp.is_rebuilding) for stamp in stamps), default=(0, False))[1]
+        newest = max(stamps, key=lambda stamp: (stamp.serial, stamp.is_rebuilding), default=None)
+        return newest is not None and newest.is_rebuilding
 
     @property
     def rebuilds(self) -> bool:
@@ -141,18 +149,14 @@ class InstallationSurvey:
 
     @property
     def is_settled(self) -> bool:
-        """False during an election or a join. A plan would then take healthy servers for broken ones."""
-        return not is_split(self.hosts) and not any(
-            host.swarm.membership is Membership.UNKNOWN
-            or (is_manager(host) and not (host.swarm.has_quorum and (host.is_up or not host.is_running)))
-            for host in self.hosts
-        )
+        """Whether no election or join is under way. During one, a plan would take healthy servers for broken ones."""
+        return not is_split(self.hosts) and all(map(_is_settled, self.hosts))
 
     # --- The store
 
     @property
     def controller(self) -> str:
-        """An adopted server's name stays for ever, because its services and its store carry it."""
+        """The name of this skep. That of an adopted server stays for ever, because its services and store carry it."""
         return next((host.foreign.controller for host in self.hosts if host.foreign), self.wanted.controller)
 
     @property
@@ -188,7 +192,16 @@ class InstallationSurvey:
         return Setup(self.wanted.build, self.wanted.digest(address, store, self.controller), store)
 
 
+def _is_settled(host: HostState) -> bool:
+    """Whether the host knows its role. A manager also needs a quorum, and a server that is either up or stopped."""
+    if host.swarm.membership is Membership.UNKNOWN:
+        return False
+    is_server_starting = host.is_running and not host.is_up
+    return not is_manager(host) or (host.swarm.has_quorum and not is_server_starting)
+
+
 def _is_stuck(host: HostState) -> bool:
+    """Whether the host is in a Swarm, but its Docker cannot tell its role."""
     return host.swarm.membership is Membership.UNKNOWN and bool(host.swarm.id)
 
 
@@ -210,17 +223,19 @@ def is_split(hosts: Iterable[HostState]) -> bool:
 
 def store_of(host: HostState) -> StoreKind | None:
     """The store of the host's server, if it has one. SQLite counts until its move is complete."""
+    if host.is_moving:
+        return StoreKind.SQLITE
     server = host.setup or host.foreign
-    return StoreKind.SQLITE if host.is_moving else server.store if server else None
+    return server.store if server else None
 
 
 def platform_of(host: HostState) -> Platform:
-    """A missing Python or glibc has the version 0.0."""
+    """The host's Python, architecture and glibc. A missing one has the version 0.0."""
     return Platform(host.python or (0, 0), host.architecture, host.glibc or (0, 0))
 
 
 def addresses(hosts: Iterable[HostState]) -> tuple[str, ...]:
-    """In the same order, without repeats."""
+    """The hosts' addresses, in the same order and without repeats."""
     return tuple(dict.fromkeys(host.address for host in hosts))
 
 

@@ -46,13 +46,16 @@ def plan_lines(survey: InstallationSurvey, plan: InstallPlan) -> list[str]:
 
 
 def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -> Iterator[tuple[str, str]]:
+    """Each host that a step changes, with the words for that change."""
     if step.act in (Act.JOIN, Act.LEAVE):
         for host in survey.misplaced:
             goes = is_manager(host) or host in survey.unlisted
-            if (step.act is Act.LEAVE) == goes or not plan.hosts_of(Act.LEAVE if goes else Act.JOIN):
+            own_act = Act.LEAVE if goes else Act.JOIN
+            if step.act is own_act or not plan.hosts_of(own_act):  # without its own step, the other one does it
                 yield host.address, _placement(survey, host)
-        dead = (address for address in survey.silent if address not in survey.wanted.listed)
-        yield from ((address, "remove the dead node") for address in dead if step.act is Act.LEAVE)
+        if step.act is Act.LEAVE:
+            dead = (address for address in survey.silent if address not in survey.wanted.listed)
+            yield from ((address, "remove the dead node") for address in dead)
         return
     for host in survey.hosts:
         if host.address in step.hosts and (text := _TEXTS.get(step.act) or _server_change(survey, step, host)):
@@ -60,6 +63,7 @@ def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -
 
 
 def _placement(survey: InstallationSurvey, host: HostState) -> str:
+    """Word the change of a host's role in the Swarm."""
     role = survey.role_of(host.address)
     if role is Membership.NONE:
         return "drain, and leave the Swarm"
@@ -70,6 +74,7 @@ def _placement(survey: InstallationSurvey, host: HostState) -> str:
 
 
 def _server_change(survey: InstallationSurvey, step: InstallStep, host: HostState) -> str:
+    """Word what a step does to a host's server, or return "" if the plan leaves it out."""
     if step.act is Act.UPLOAD:
         upload = f"upload skep {survey.wanted.stamp.version} (build {survey.wanted.build})"
         return upload if host.has_python else f"install Python, and {upload}"
@@ -80,7 +85,11 @@ def _server_change(survey: InstallationSurvey, step: InstallStep, host: HostStat
     if host.setup is None:
         return f"take over {host.foreign.what if host.foreign else 'the server'}, with its names and history"
     wanted = survey.setup(host.address, step.store)
-    news = ["program"] * (host.setup.build != wanted.build) + ["settings"] * (host.setup.settings != wanted.settings)
+    news = []
+    if host.setup.build != wanted.build:
+        news.append("program")
+    if host.setup.settings != wanted.settings:
+        news.append("settings")
     if news:
         return f"restart the server with the new {' and '.join(news)}"
     return "check the server" if host.is_up else f"repair the server ({why_not_up(host.view) or 'its unit differs'})"
