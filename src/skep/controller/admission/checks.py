@@ -28,7 +28,10 @@ _INSTEAD = {
 
 @dataclass(frozen=True, slots=True)
 class Checks:
-    """Each check raises InvalidError or RefusedError with all faults that it finds."""
+    """Gives the commands one way to all checks of a spec.
+
+    A check raises InvalidError or RefusedError with all faults that it finds.
+    """
 
     catalog: SpecCatalog
     validator: Validator
@@ -39,7 +42,7 @@ class Checks:
     mounts: MountChecks
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
-        """What each object's plan says about its data, and about the addresses of its networks."""
+        """Return the notes for each object's plan: about its data, and about the addresses of its networks."""
         found = await asyncio.gather(*(check.notes(requests) for check in (self.mounts, self.volumes, self.subnets)))
         return {
             request.key: tuple(note for notes in found for note in notes.get(request.key, ())) for request in requests

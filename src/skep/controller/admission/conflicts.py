@@ -44,22 +44,24 @@ class ConflictCheck:
             raise RefusedError("\n".join(conflicts))
 
     def _may_be_swarm(self, cluster: str) -> bool:
-        """Workloads conflict only on a Swarm."""
+        """Whether the cluster is not known to consist of containers alone. Workloads conflict only on a Swarm."""
         is_static = self._static.has(cluster)
         return not is_static or self._static.known(cluster).kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC)
 
     def _of_groups(self, specs: Sequence[GroupSpec], stored: Sequence[SpecDocument]) -> Iterator[str]:
+        """Compare each new group spec with the other stored groups, and with the request's earlier specs."""
         if not specs:
             return
         before = {spec.key: spec for spec in _groups(stored)}
         applied = {spec.key for spec in specs}
-        there = {key: spec for key, spec in before.items() if key not in applied}
-        for spec in sorted(specs, key=lambda one: one.key not in before):
-            for other in there.values():
+        others = {key: spec for key, spec in before.items() if key not in applied}
+        # Stored groups go first, so that a conflict is blamed on the new group.
+        for spec in sorted(specs, key=lambda group: group.key not in before):
+            for other in others.values():
                 why = self._group_conflict(spec, other)
                 if why and not self._already_conflict(before, spec.key, other.key):
                     yield f"group {spec.id} conflicts with group {other.id}: {why}"
-            there[spec.key] = spec
+            others[spec.key] = spec
 
     async def _of_machines(self, specs: Sequence[GroupSpec], stored: Sequence[SpecDocument]) -> list[str]:
         """Check addresses that no spec lists: their group has a Size, was freed, or belongs to a lost state."""
@@ -96,6 +98,7 @@ class ConflictCheck:
         return one in before and other in before and bool(self._group_conflict(before[one], before[other]))
 
     def _group_conflict(self, one: GroupSpec, other: GroupSpec) -> str:
+        """Return why the two groups cannot both exist, or ""."""
         if one.id.casefold() == other.id.casefold():
             return f"their IDs differ only in case. Use the ID {other.id} to update that group, or choose another ID"
         if self._are_managers_of_one_swarm(one, other):
@@ -120,7 +123,10 @@ class ConflictCheck:
         return first.role is second.role is Role.MANAGER and first.cluster == second.cluster
 
     def _shared_hosts(self, plugin: LendsHosts, one: GroupSpec, other: GroupSpec, addresses: Sequence[str]) -> str:
-        """Two sites may use the same private address, if their clusters and their names for SSH differ."""
+        """Return a message if both groups list the same hosts, or "".
+
+        Two sites may use the same private address, if their clusters and their names for SSH differ.
+        """
         clusters = {self._topology.place_of(spec, ()).cluster for spec in (one, other)}
         shared = [
             address
@@ -145,7 +151,7 @@ class ConflictCheck:
             return ""
 
     def _is_same_plugin(self, one: GroupSpec, other: GroupSpec) -> bool:
-        """Names may be written with or without their prefix."""
+        """Whether both groups use the same instance plugin. Its name may be written with or without its prefix."""
         if one.instance.plugin == other.instance.plugin:
             return True
         try:
@@ -182,22 +188,22 @@ class ConflictCheck:
         if not publishing:
             return []
         before = {spec.name: published_ports(spec) for spec in publishing_workloads(stored)}
-        there = {**before, **{spec.name: published_ports(spec) for spec in specs}}
+        after = {**before, **{spec.name: published_ports(spec) for spec in specs}}
         users: dict[str, list[str]] = {}
-        for name, ports in there.items():
+        for name, ports in after.items():
             for port in ports:
                 users.setdefault(port, []).append(name)
-        if all(len(users[port]) == 1 for spec in publishing for port in there[spec.name]):
+        if all(len(users[port]) == 1 for spec in publishing for port in after[spec.name]):
             return []
         places = self._clusters(applied, stored)
         conflicts: dict[tuple[str, frozenset[str]], str] = {}
         for spec in publishing:
-            for port in there[spec.name]:
+            for port in after[spec.name]:
                 for other in users[port]:
                     pair = frozenset({spec.name, other})
                     if len(pair) == 1 or (port, pair) in conflicts or places[spec.name] != places[other]:
                         continue
-                    is_new = is_port_taken(port, pair, there) and not is_port_taken(port, pair, before)
+                    is_new = is_port_taken(port, pair, after) and not is_port_taken(port, pair, before)
                     if is_new and await self._is_swarm(places[spec.name]):
                         conflicts[port, pair] = (
                             f"workload {spec.name} conflicts with workload {other}: both publish port {port} on the "
@@ -216,8 +222,11 @@ class ConflictCheck:
         }
 
     async def _is_swarm(self, cluster: str) -> bool:
-        if not cluster or not self._static.has(cluster):
-            return bool(cluster)
+        """Whether the cluster is a Swarm. Groups form those that the settings do not define, always as Swarms."""
+        if not cluster:
+            return False
+        if not self._static.has(cluster):
+            return True
         return (await self._static.snapshot(cluster)).kind is ClusterKind.SWARM
 
 

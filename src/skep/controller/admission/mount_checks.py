@@ -15,13 +15,17 @@ from skep.specs.canonical import to_json
 
 @dataclass(frozen=True, slots=True)
 class MountChecks:
-    """Refuses nothing, since the remedy is a release too."""
+    """Warns of files that a release may lose, because they are in a container's anonymous volumes.
+
+    It refuses nothing, since the remedy is a release too.
+    """
 
     catalog: SpecCatalog
     observations: Observations
     mounts: RealMounts
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        """Return the warnings for each object. Only deployed workloads whose spec changes are looked at."""
         changed = defaultdict[str, list[tuple[Key, WorkloadSpec]]](list)
         for key, spec in ((request.key, spec) for request in requests for spec in request.workloads):
             stored = await self.catalog.get(spec.key)
@@ -31,7 +35,9 @@ class MountChecks:
         notes = defaultdict[Key, tuple[str, ...]](tuple)
         for cluster, specs in changed.items():
             report = await self.mounts.for_request(cluster, {spec.name for _, spec in specs}, wanted=likely)
-            for key, spec in specs if report.notes else ():
+            if not report.notes:
+                continue
+            for key, spec in specs:
                 own = report.of(spec.name)
                 kept = [files for files in own.files if not is_disposable(spec.mounts, files.path)]
                 notes[key] += tuple(replace(own, files=kept).notes)

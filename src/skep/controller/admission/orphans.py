@@ -25,12 +25,12 @@ class SwarmMove:
     """The known Swarms, and a worker group's cluster before and after a change.
 
     ids: Swarm ID by cluster name; empty if the Swarm is not formed.
-    unheard: static clusters that have not responded yet.
+    unreached: static clusters that have not responded yet.
     before, after: empty if the group joins none of these clusters, or its cluster is unknown.
     """
 
     ids: Mapping[str, str]
-    unheard: Sequence[str]
+    unreached: Sequence[str]
     before: str
     after: str
 
@@ -65,7 +65,8 @@ class SwarmLookup:
         self._clusters = clusters
         self._static = static
 
-    async def homes(self, old: GroupSpec, new: GroupSpec) -> SwarmMove:
+    async def find_move(self, old: GroupSpec, new: GroupSpec) -> SwarmMove:
+        """Find the Swarms that a worker group belongs to under its `old` and its `new` spec."""
         documents = await self._catalog.list()
         names = self._topology.names(documents)
         ids = dict(zip(names, await asyncio.gather(*(self._id(name) for name in names)), strict=True))
@@ -78,11 +79,12 @@ class SwarmLookup:
         )
 
     async def _id(self, name: str) -> str | None:
+        """Return the cluster's Swarm ID: "" if it has none, and None for a static cluster that has never responded."""
         try:
             return (await self._clusters.state(name)).id
         except NotReadyError:
-            is_unheard = self._static.has(name) and self._static.known(name).kind is ClusterKind.UNKNOWN
-            return None if is_unheard else ""
+            is_unreached = self._static.has(name) and self._static.known(name).kind is ClusterKind.UNKNOWN
+            return None if is_unreached else ""
 
 
 Elsewhere = Callable[[GroupSpec], Awaitable[str]]
@@ -127,11 +129,12 @@ class MachineLookup:
         """Return the previous spec, or None if no usable one is stored."""
         document = await self._catalog.get(key)
         freed = document is None
-        document = document or await self._catalog.before(key)
-        if document is not None and is_unknown(document):
+        if document is None:
+            document = await self._catalog.before(key)
+        if document is None or is_unknown(document):
             return None
-        spec = spec_of(document.spec) if document is not None else None
-        return PreviousSpec(document, spec, freed) if document is not None and isinstance(spec, GroupSpec) else None
+        spec = spec_of(document.spec)
+        return PreviousSpec(document, spec, freed) if isinstance(spec, GroupSpec) else None
 
     async def present(self, before: PreviousSpec) -> ExistingMachines:
         """List the machines. Pending creations of a freed group are ignored."""
@@ -152,9 +155,9 @@ class MachineLookup:
 class OrphanCheck:
     """Rejects specs that would orphan machines. Lists machines only if the plugin or Swarm membership changes."""
 
-    def __init__(self, lookout: MachineLookup, finder: SwarmLookup, topology: Topology, plugins: Plugins) -> None:
-        self._lookout = lookout
-        self._finder = finder
+    def __init__(self, machines: MachineLookup, swarms: SwarmLookup, topology: Topology, plugins: Plugins) -> None:
+        self._machines = machines
+        self._swarms = swarms
         self._topology = topology
         self._plugins = plugins
 
@@ -163,15 +166,16 @@ class OrphanCheck:
         is_moved = self._is_moved(spec, before.spec)
         leaves = self._leaves(spec, before.spec)
         if is_moved:
-            return _paused(before) or _plugin_change(spec, before, await self._lookout.present(before))
+            return _paused(before) or _plugin_change(spec, before, await self._machines.present(before))
         return await self._of_swarm(spec, before) if leaves else []
 
     async def _of_swarm(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
-        homes = await self._finder.homes(before.spec, spec)
-        if homes.leaves and (why := _paused(before)):
+        """Return the reasons against a change that may take the group's workers out of their Swarm."""
+        move = await self._swarms.find_move(before.spec, spec)
+        if move.leaves and (why := _paused(before)):
             return why
-        present = await self._lookout.present(before)
-        return _undrained(before, present, homes, self._hosted(before.spec)) if present.any else []
+        present = await self._machines.present(before)
+        return _undrained(before, present, move, self._hosted(before.spec)) if present.any else []
 
     def _leaves(self, spec: GroupSpec, old: GroupSpec) -> bool:
         """Whether workers may have to leave their Swarm. Managers are checked separately."""
@@ -181,6 +185,7 @@ class OrphanCheck:
         return spec.flavor.plugin != old.flavor.plugin or membership != self._topology.membership(spec)
 
     def _hosted(self, old: GroupSpec) -> bool:
+        """Whether the group's workers have joined a Swarm that is not one of skep's clusters."""
         membership = self._topology.membership(old)
         return membership is not None and membership.elsewhere
 
@@ -224,21 +229,21 @@ def _plugin_change(spec: GroupSpec, before: PreviousSpec, present: ExistingMachi
     ]
 
 
-def _undrained(before: PreviousSpec, present: ExistingMachines, homes: SwarmMove, hosted: bool) -> list[str]:
+def _undrained(before: PreviousSpec, present: ExistingMachines, move: SwarmMove, hosted: bool) -> list[str]:
     """Reject moving workers to another Swarm: they would count as not joined, and be destroyed without a drain.
 
     Allowed if their cluster is gone, since no drain is possible. `hosted`: their Swarm is not one of skep's clusters.
     """
-    left = homes.left(present.listed)
-    names = homes.names(left)
+    left = move.left(present.listed)
+    names = move.names(left)
     if names:
         there = f"in cluster {names[0]}"
-    elif homes.leaves and (present.making or present.silent or homes.unsure(present.listed)):
-        there = f"that may be in cluster {homes.leaves}" + (f" ({present.silent})" if present.silent else "")
+    elif move.leaves and (present.making or present.silent or move.unsure(present.listed)):
+        there = f"that may be in cluster {move.leaves}" + (f" ({present.silent})" if present.silent else "")
     elif left and hosted:
         there = "in the Swarm of its Host"
-    elif left and homes.unheard:
-        there = f"that may be in cluster {homes.unheard[0]}, which is unreachable"
+    elif left and move.unreached:
+        there = f"that may be in cluster {move.unreached[0]}, which is unreachable"
     else:
         return []
     return [

@@ -16,7 +16,7 @@ from skep.model.images import normal
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
-from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView, PositionView
+from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
 from skep.planner.data_holds import explain_hold, whereabouts
 from skep.planner.explain.messages import (
     EVERYWHERE,
@@ -78,6 +78,7 @@ class EffectPredictor:
         return _kept_unless("resolve", effects) if may_roll else effects
 
     def _volumes(self, key: Key) -> Mapping[str, tuple[str, ...]]:
+        """Return the pinned volumes of each member, by its ID, as last observed."""
         seen = self._observations.seen(key)
         return {member.id: member.volumes for member in seen.observed.members} if seen else {}
 
@@ -130,6 +131,7 @@ class EffectPredictor:
     async def _group_state(
         self, before: SpecDocument | None, spec: GroupSpec, seen: LastReconcile | None
     ) -> tuple[Desired, Observed, Ledger]:
+        """Build the planner's inputs for a new group spec from the last observation."""
         desired = Desired(
             spec.key,
             0,
@@ -148,10 +150,16 @@ class EffectPredictor:
     async def _of_workload(
         self, before: SpecDocument | None, spec: WorkloadSpec, seen: LastReconcile | None
     ) -> tuple[EffectView, ...]:
+        """Predict the effects of `spec` on a workload's replicas.
+
+        Replicas may run two templates: the `followed` one, which skep is applying, and the `settled` one, which was the
+        last to be rolled out completely.
+        """
         if seen is None or before is None or before.fault:
             return replica_effects(0, spec.count, current=0) if before is None else ()
         record = await self._observations.record(spec.key)
-        followed = _workload((as_begun if seen.desired.in_place else as_settled)(before).spec)
+        applied = as_begun(before) if seen.desired.in_place else as_settled(before)
+        followed = _workload(applied.spec)
         revision = revision_at(before.history, record.settled)
         settled = _workload(revision.spec) if revision and not revision.removed else followed
         if seen.desired.in_place and any(member.rolled_back for member in seen.observed.members):
@@ -173,16 +181,19 @@ def _workload(text: bytes) -> WorkloadSpec:
 
 
 def _kept_unless(effect: str, effects: tuple[EffectView, ...]) -> tuple[EffectView, ...]:
-    """Marks the kept containers with a conditional effect: only the cluster can tell whether they stay."""
+    """Give the kept containers a conditional effect: only the cluster can tell whether they stay."""
     return tuple(replace(one, effect=effect) if one.effect == "keep" else one for one in effects)
 
 
 def _of_service(
     followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, observed: Observed
 ) -> tuple[EffectView, ...]:
-    """During a rollout, some tasks run the `followed` spec and the others still run the `settled` one."""
+    """Predict the effects of `spec` on the tasks of a Swarm service.
+
+    During a rollout, some tasks run the `followed` spec and the others still run the `settled` one.
+    """
     there = sum(member.wanted for member in observed.members)
-    if spec.mode == "global" != followed.mode:
+    if spec.mode == "global" and followed.mode != "global":
         return replica_effects(there, 0, current=0)  # only the Swarm knows how many nodes match
     is_rolling = _is_other_service(settled, followed)
     old = sum(max(0, member.running - member.updated) for member in observed.members) if is_rolling else 0
@@ -222,6 +233,7 @@ def _is_other_service(old: WorkloadSpec, new: WorkloadSpec) -> bool:
 
 
 def _of_tasks(spec: WorkloadSpec) -> object:
+    """Render the parts of a service whose change makes Swarm replace its tasks. The result is only for comparing."""
     names = service_spec.Names(
         {ref.source: ref.source for ref in spec.secrets},
         {name: name for name in service_spec.config_names(spec)},
@@ -252,7 +264,7 @@ class Worlds:
 
 
 class Preview:
-    """Asks the reconcilers what they would do; changes nothing."""
+    """Builds the plans of groups and workloads. It asks the reconcilers what they would do, and changes nothing."""
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, predictor: EffectPredictor) -> None:
         self._catalog = catalog
@@ -271,6 +283,7 @@ class Preview:
         return Worlds(there, there | wanted)
 
     async def of_key(self, key: Key, worlds: Worlds) -> PlanView:
+        """Return the plan of one object of a request."""
         return await self.of_document(worlds.after[key], worlds.before.get(key), [*worlds.after.values()])
 
     async def of_update(self, before: SpecDocument, spec: Spec, *, again: bool = False) -> PlanView:
@@ -302,12 +315,16 @@ class Preview:
         change = change_of(before, wanted)
         if change == "unchanged":
             return PlanView(str(wanted.key), change, actions, notes)
-        notes += (f"warning: {desired.unresolved.message}",) if desired.unresolved else ()
-        notes += _pace(spec_of(wanted.spec), plan, observed) if before and change == "configured" else ()
-        other = fields(before.spec, wanted.spec) if before is not None and change == "configured" else ()
+        if desired.unresolved:
+            notes += (f"warning: {desired.unresolved.message}",)
+        changed_fields: tuple[FieldView, ...] = ()
+        if before is not None and change == "configured":
+            notes += _pace(spec_of(wanted.spec), plan, observed)
+            changed_fields = fields(before.spec, wanted.spec)
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
         resolve = wanted.resolve == wanted.generation
+        # Members that no stored spec accounts for can be judged only by what they run now.
         is_found = self._predictor.is_unaccounted(wanted.key) or any(
             before is None or member.foreign for member in observed.members
         )
@@ -317,14 +334,15 @@ class Preview:
             effects = of_found(desired, observed, spec)
         else:
             effects = await self._predictor.of(earlier, spec, resolve=resolve)
-        is_retried = not (other or is_found) and change == "configured" and self._observations.awaits_apply(wanted.key)
+        is_same_spec = change == "configured" and not (changed_fields or is_found)
+        is_retried = is_same_spec and self._observations.awaits_apply(wanted.key)
         return PlanView(
             str(wanted.key),
             change,
             actions,
             (*notes, TRIED_AGAIN) if is_retried else notes,
-            changed=tuple(map(explain_field, other)),
-            fields=other,
+            changed=tuple(map(explain_field, changed_fields)),
+            fields=changed_fields,
             effects=effects,
         )
 

@@ -21,7 +21,10 @@ from skep.store.documents import SpecDocument, spec_of
 
 @dataclass(frozen=True, slots=True)
 class SubnetChecks:
-    """Reads a Swarm only for requests that need more addresses. One that does not respond gets no warning."""
+    """Compares the addresses that a request needs with the sizes of a Swarm's overlay networks.
+
+    It reads a Swarm only for requests that need more addresses. A Swarm that does not respond gets no warning.
+    """
 
     catalog: SpecCatalog
     topology: Topology
@@ -31,16 +34,18 @@ class SubnetChecks:
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         """The warnings of each object."""
         found: dict[Key, tuple[str, ...]] = {}
-        for cluster, its in (await self._by_cluster(requests)).items():
-            if not (self.static.has(cluster) and self.static.known(cluster).kind in CONTAINERS):
-                try:
-                    async with asyncio.timeout(READ_S):
-                        found |= await self._notes(cluster, its)
-                except (NotFoundError, NotReadyError, RejectedError, UnavailableError, TimeoutError):
-                    continue
+        for cluster, growing in (await self._by_cluster(requests)).items():
+            if self.static.has(cluster) and self.static.known(cluster).kind in CONTAINERS:
+                continue
+            try:
+                async with asyncio.timeout(READ_S):
+                    found |= await self._notes(cluster, growing)
+            except (NotFoundError, NotReadyError, RejectedError, UnavailableError, TimeoutError):
+                continue
         return found
 
     async def _by_cluster(self, requests: Sequence[DataRequest]) -> dict[str, list[DataRequest]]:
+        """Group the requests that need more addresses by their cluster."""
         growing = [one for one in requests if any([await self._grows(spec) for spec in one.workloads])]
         groups = await self.catalog.list(Kind.GROUP) if growing else ()
         sent = [SpecDocument(one.workloads[0].key, "", 0, False, to_json(one.workloads[0]), ()) for one in growing]
@@ -50,14 +55,18 @@ class SubnetChecks:
         return found
 
     async def _grows(self, spec: WorkloadSpec) -> bool:
-        """The number of nodes is not known yet, so a change of the mode counts."""
+        """Whether the spec needs more addresses than the stored one.
+
+        The number of nodes is not known yet, so a change of the mode counts.
+        """
         user = planned_user(spec)
         document = await self.catalog.get(spec.key) if user.networks else None
         stored = spec_of(document.spec) if document and not (document.fault or document.removed) else None
-        is_alike = isinstance(stored, WorkloadSpec) and stored.mode == spec.mode
-        return bool(grown(user, planned_user(stored) if isinstance(stored, WorkloadSpec) and is_alike else None, 1))
+        before = planned_user(stored) if isinstance(stored, WorkloadSpec) and stored.mode == spec.mode else None
+        return bool(grown(user, before, 1))
 
     async def _notes(self, cluster: str, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        """Count the addresses that one Swarm's services need after the requests, and warn for each request."""
         manager = await self.clusters.manager(cluster)
         networks = subnets.overlays(await manager.cluster_objects("network"))
         new = (body for one in requests for body in one.networks if body.get("Driver") in ("overlay", "", None))

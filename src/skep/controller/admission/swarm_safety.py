@@ -27,13 +27,16 @@ _ROLL_OF_ONE = (
     "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or scale to 3 "
     "logical IDs before you change them"
 )
-"""The only manager cannot be replaced (N4, N7)."""
+"""The refusal of a rollout in a group with one manager, which cannot be replaced (semantics.md N4, N7)."""
 
 _ROLL_TO_ONE = (
     "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or change them "
     "first and scale down afterwards (3 managers need Updating.MaxUnavailable: 1)"
 )
-"""Rejected up front. Otherwise the other managers would be removed before the rollout is refused."""
+"""The refusal of a spec that scales down to one manager and also replaces it.
+
+It is rejected up front. Otherwise the other managers would be removed before the rollout is refused.
+"""
 
 
 class SafetyCheck:
@@ -54,9 +57,9 @@ class SafetyCheck:
         self._topology = topology
         self._clusters = clusters
         self._static = static
-        self._lookout = MachineLookup(catalog, plugins, observations, elsewhere)
-        finder = SwarmLookup(catalog, topology, clusters, static)
-        self._left_behind = OrphanCheck(self._lookout, finder, topology, plugins)
+        self._machines = MachineLookup(catalog, plugins, observations, elsewhere)
+        swarms = SwarmLookup(catalog, topology, clusters, static)
+        self._orphans = OrphanCheck(self._machines, swarms, topology, plugins)
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each reason."""
@@ -68,18 +71,20 @@ class SafetyCheck:
             raise RefusedError("\n".join(refusals))
 
     async def _unreachable(self, spec: GroupSpec) -> list[str]:
+        """Reject a group whose machines skep would have no way to reach."""
         why = await self._reach.why_no_way(spec, self._topology.place_of(spec, ())) if self._reach else ""
         return [why] if why else []
 
     async def _of_group(self, spec: GroupSpec) -> list[str]:
-        before = await self._lookout.before(spec.key)
+        """Return the reasons why `spec` must not replace the group's previous spec, or create the group."""
+        before = await self._machines.before(spec.key)
         if before is not None and self._topology.lender(before.spec):
             return [] if before.freed else self._of_hosts(spec, before)
         refusals = [] if self._topology.lender(spec) else self._name_taken(spec)
         if before is not None and self._topology.role(before.spec) is Role.MANAGER:
             refusals += await self._of_managers(spec, before)
         if before is not None:
-            refusals += await self._left_behind.refusals(spec, before)
+            refusals += await self._orphans.refusals(spec, before)
         return refusals
 
     def _of_hosts(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
@@ -114,12 +119,12 @@ class SafetyCheck:
         """Check a change to a manager group. A freed group is protected while its machines exist."""
         if before.document.removed and not before.freed:
             return [_being_deleted(spec)]
-        refusals = (
-            self._of_kind(spec, before.spec) or self._of_ids(spec, before.spec) or await self._of_roll(spec, before)
-        )
+        refusals = self._of_kind(spec, before.spec) or self._of_ids(spec, before.spec)
+        if not refusals:
+            refusals = await self._of_roll(spec, before)
         if not refusals or not before.freed:
             return refusals
-        return refusals if (await self._lookout.present(before)).any else []
+        return refusals if (await self._machines.present(before)).any else []
 
     def _of_kind(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
         """Reject a change of role or cluster. In an unformed cluster, all managers would be replaced at once."""
@@ -161,7 +166,7 @@ class SafetyCheck:
     async def _is_made(self, spec: GroupSpec, before: PreviousSpec) -> bool:
         """Whether the remaining machine already matches `spec`. If it is not listed, compare the specs instead."""
         kept = set(before.spec.allocation.logical_ids) & set(spec.allocation.logical_ids)
-        listed = (await self._lookout.present(before)).listed
+        listed = (await self._machines.present(before)).listed
         staying = [machine for machine in listed if not kept or machine.logical_id in kept]
         if not staying:
             return not self._topology.needs_new_machines(before.spec, spec)
@@ -169,5 +174,8 @@ class SafetyCheck:
 
 
 def _being_deleted(spec: GroupSpec) -> str:
-    """Managers of a deleted cluster are removed without regard to quorum, so it may already be lost (N16)."""
+    """Word the refusal to apply a manager group during its deletion.
+
+    Managers of a deleted cluster are removed without regard to quorum, so it may already be lost (N16).
+    """
     return f"group {spec.id} and its Swarm are being deleted. Apply the spec again when the deletion is complete"

@@ -49,23 +49,23 @@ class Validator:
     """Validates groups with their plugins, and workloads against Docker's limits."""
 
     def __init__(
-        self, plugins: Plugins, destinations: ClusterKinds | None = None, elsewhere: Elsewhere = all_here
+        self, plugins: Plugins, cluster_kinds: ClusterKinds | None = None, elsewhere: Elsewhere = all_here
     ) -> None:
-        """Without `destinations`, only the limits common to all cluster kinds are checked."""
+        """Without `cluster_kinds`, only the limits common to all cluster kinds are checked."""
         self._plugins = plugins
-        self._destinations = destinations
+        self._cluster_kinds = cluster_kinds
         self._elsewhere = elsewhere
 
     async def check(self, parsed: Sequence[ParsedSpec], before: Sequence[Fault] = ()) -> None:
         """Raise InvalidError with the faults in `before` and those of all specs. A missing plugin is a fault."""
         faults: list[Fault] = []
-        kinds = await self._destinations.kinds([one.spec for one in parsed]) if self._destinations else {}
-        for one in parsed:
-            if isinstance(one.spec, GroupSpec):
-                faults += await self._group(one, one.spec)
-            elif isinstance(one.spec, WorkloadSpec):
-                refused = faults_on(kinds.get(one.spec.key, ClusterKind.UNKNOWN), one.spec)
-                faults += [self._placed(one, fault) for fault in refused]
+        kinds = await self._cluster_kinds.kinds([source.spec for source in parsed]) if self._cluster_kinds else {}
+        for source in parsed:
+            if isinstance(source.spec, GroupSpec):
+                faults += await self._group(source, source.spec)
+            elif isinstance(source.spec, WorkloadSpec):
+                refused = faults_on(kinds.get(source.spec.key, ClusterKind.UNKNOWN), source.spec)
+                faults += [self._placed(source, fault) for fault in refused]
             # Large properties are slow to validate, so yield between specs.
             await asyncio.sleep(0)
         if before or faults:
@@ -86,6 +86,7 @@ class Validator:
         return faults
 
     async def _flavor(self, spec: GroupSpec) -> None:
+        """Validate the flavor's properties. A group of hosts can use only a part of flavor-swarm."""
         flavor = self._plugins.flavor(spec.flavor.plugin)
         if not self._has_hosts(spec):
             await flavor.validate(spec.flavor.properties, spec.allocation)
@@ -112,6 +113,7 @@ class Validator:
             await plugin.check_ids(spec.instance.properties, spec.allocation.logical_ids)
 
     async def _ask(self, parsed: ParsedSpec, path: str, answer: Awaitable[None]) -> list[Fault]:
+        """Await a plugin's validation of the field `path`, and return its faults without the spec's secret values."""
         hidden = HiddenValues.of(parsed.spec).named_secret
         try:
             with hidden.removed_from_errors():
@@ -124,6 +126,7 @@ class Validator:
         return []
 
     def _placed(self, parsed: ParsedSpec, fault: Fault) -> Fault:
+        """Add the file and the line to a fault."""
         return Fault(fault.message, fault.path, parsed.file, parsed.line_of(fault.path))
 
 

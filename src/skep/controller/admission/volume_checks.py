@@ -1,4 +1,8 @@
-"""Checks what the workloads and stacks of a request would do to data (planner/volumes/checks.py)."""
+"""Checks what the workloads and stacks of a request would do to data. `planner/volumes/checks.py` has the rules.
+
+A *pin* keeps a service on the node that has its volume. A *policy* says where and when data is backed up, and a *set*
+is one backup of a whole stack.
+"""
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
@@ -50,14 +54,17 @@ from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
 READ_S = 10.0
-"""Time for the Swarm to respond. After that the request goes on, and its reconcile waits for the answer."""
+"""Timeout of reading the Swarm. After that the request goes on, and its reconcile waits for the answer."""
 
 
 @dataclass(frozen=True, slots=True)
 class DataRequest:
-    """The workloads that a request gives one object. It removes the services `pruned`, and leaves `kept` running.
+    """The part of a request that concerns one object's data and networks.
 
-    `networks` are the create requests of a stack's networks. `contents` and `earlier` are its new and stored ones.
+    workloads: the workloads that the request gives the object.
+    pruned, kept: the names of the services that it removes, and of those that it leaves running as they are.
+    networks: the create requests of a stack's networks.
+    contents, earlier: a stack's new and stored contents.
     """
 
     key: Key
@@ -83,9 +90,13 @@ def with_notes(view: View, notes: Mapping[Key, tuple[str, ...]]) -> View:
 
 @dataclass(frozen=True, slots=True)
 class _Cluster:
-    """`stored` are its workloads by name. `swarm` is None on plain Engines, and if the Swarm does not respond.
+    """The facts about one cluster that the checks need.
 
-    `engines` counts its plain Engines. `no_backups` says why it can have none, if so.
+    stored: its workloads, by name.
+    swarm: None on plain Engines, and if the Swarm does not respond.
+    sites: where each volume of the request lives.
+    engines: the number of its plain Engines.
+    no_backups: why it can have no backups, if so.
     """
 
     name: str
@@ -102,25 +113,29 @@ class _Cluster:
         return [spec for name, spec in specs.items() if not any(name in one.pruned for one in requests)]
 
     def writers(self) -> dict[str, Writer]:
-        """By name. A live service overrules its stored spec, and one without a spec may have taken that one's data.
+        """Return the data that each service writes, by its name.
 
+        A live service overrules its stored spec, and one without a spec may have taken that one's data.
         A stopped service keeps the data of its spec, which it writes again when it is started.
         """
         swarm = self.swarm
-        running = [one for one in swarm.services if not is_stopped(one.spec)] if swarm else []
-        live = {one.name: live_writer(one, swarm.tasks_of(one)) for one in running} if swarm else {}
-        taken = {source for name, one in live.items() if name not in self.stored for source in one.sources}
+        live = {}
+        if swarm:
+            running = [service for service in swarm.services if not is_stopped(service.spec)]
+            live = {service.name: live_writer(service, swarm.tasks_of(service)) for service in running}
+        taken = {source for name, writer in live.items() if name not in self.stored for source in writer.sources}
         stored = map(writer_of, self.stored.values())
-        return {one.name: replace(one, sources=one.sources - taken) for one in stored} | live
+        return {writer.name: replace(writer, sources=writer.sources - taken) for writer in stored} | live
 
 
 def _beside(cluster: _Cluster, read: Sequence[tuple[DataRequest, _Cluster]]) -> list[DataRequest]:
+    """Return the requests that go to this cluster."""
     return [request for request, its in read if its is cluster]
 
 
 @dataclass(frozen=True, slots=True)
 class VolumeChecks:
-    """Reads a cluster only for requests with mounts."""
+    """Finds the faults and notes about volumes and their backups. It reads a cluster only for requests with mounts."""
 
     catalog: SpecCatalog
     topology: Topology
@@ -133,26 +148,28 @@ class VolumeChecks:
     async def faults(self, requests: Sequence[DataRequest], *, is_new: bool = False) -> dict[Key, list[Fault]]:
         """The reasons to refuse each object. Backup policies are checked only in a request that `is_new` input."""
         found: dict[Key, list[Fault]] = {}
-        request = {spec.name: writer_of(spec) for one in requests for spec in one.workloads}
+        requested = {spec.name: writer_of(spec) for request in requests for spec in request.workloads}
         read = await self._clusters(requests)
-        for one, cluster in read:
+        for request, cluster in read:
             running = cluster.writers()
-            alike = await self.catalog.workloads_with(term for spec in one.workloads for term in deleted_terms(spec))
+            terms = (term for spec in request.workloads for term in deleted_terms(spec))
+            alike = await self.catalog.workloads_with(terms)
             deleted = [document.key.name for document in alike if document.removed]  # the reconcile waits for these
-            kept = {name: running[name] for name in one.kept if name in running}
-            for spec in one.workloads:
-                of = f"services.{spec.stack.service}." if spec.stack else ""
-                faults = found.setdefault(one.key, [])
-                twins = () if spec.name in running else revived_writers(request[spec.name], kept, ())
-                for text in (*second_writers(spec, request, running, [*one.pruned, *deleted]), *twins):
-                    faults.append(Fault(text, f"{of}volumes" if of else "Mounts"))
+            kept = {name: running[name] for name in request.kept if name in running}
+            for spec in request.workloads:
+                prefix = f"services.{spec.stack.service}." if spec.stack else ""
+                faults = found.setdefault(request.key, [])
+                twins = () if spec.name in running else revived_writers(requested[spec.name], kept, ())
+                for text in (*second_writers(spec, requested, running, [*request.pruned, *deleted]), *twins):
+                    faults.append(Fault(text, f"{prefix}volumes" if prefix else "Mounts"))
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
-                    faults.append(Fault(text, f"{of}deploy.placement.constraints" if of else "Constraints"))
+                    faults.append(Fault(text, f"{prefix}deploy.placement.constraints" if prefix else "Constraints"))
             if is_new:
-                found[one.key] += self._policy_faults(one, cluster, _beside(cluster, read))
+                found[request.key] += self._policy_faults(request, cluster, _beside(cluster, read))
         return found
 
     def _policy_faults(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[Fault]:
+        """Return the faults of the request's backup policies. `beside` are all requests for the same cluster."""
         shared = "its cluster's settings say shared_volumes" if cluster.name in self.pins.shared else ""
         facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites, cluster.no_backups or shared)
         faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, self.repositories))
@@ -168,34 +185,38 @@ class VolumeChecks:
         return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
-        """What each object's plan says about data. It repeats nothing that was true of the stored spec."""
+        """Return the notes about data for each object's plan. They repeat nothing that was true of the stored spec."""
         found = {}
         read = await self._clusters(requests)
-        for one, cluster in read:
-            found[one.key] = await self._policy_notes(one, cluster, _beside(cluster, read))
-            found[one.key] += await self._access_notes(one, cluster) if found[one.key] else ()
-            if not cluster.pins_volumes:
-                continue
-            pinned = {volume for spec in one.workloads for volume in pinned_by(spec)}
-            pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
-            notes: list[str] = []
-            for spec in one.workloads:
-                before = cluster.stored.get(spec.name)
-                said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
-                notes += [
-                    text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said
-                ]
-                added = [volume for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)]
-                notes += [await self._place_note(cluster, spec, volume) for volume in added]
-                dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, one.workloads))
-                for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
-                    notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
-            found[one.key] = (*filter(None, dict.fromkeys(notes)), *found[one.key])
+        for request, cluster in read:
+            notes = await self._policy_notes(request, cluster, _beside(cluster, read))
+            if notes:
+                notes += await self._access_notes(request, cluster)
+            if cluster.pins_volumes:
+                notes = (*await self._pin_notes(request, cluster), *notes)
+            found[request.key] = notes
         return found
+
+    async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
+        """Name the data that no pin protects, and the volumes that the request adds or drops."""
+        pinned = {volume for spec in request.workloads for volume in pinned_by(spec)}
+        pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
+        notes: list[str] = []
+        for spec in request.workloads:
+            before = cluster.stored.get(spec.name)
+            said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
+            notes += [text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said]
+            added = [volume for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)]
+            notes += [await self._place_note(cluster, spec, volume) for volume in added]
+            dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, request.workloads))
+            for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
+                notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
+        return tuple(filter(None, dict.fromkeys(notes)))
 
     async def _policy_notes(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
     ) -> tuple[str, ...]:
+        """Describe how the request changes the backups of single volumes, and the stack's sets."""
         names = (*request.pruned, *(spec.name for spec in request.workloads))
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
         volumes = {mount.source for spec in specs for mount in spec.mounts}
@@ -219,6 +240,7 @@ class VolumeChecks:
         )
 
     async def _access_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
+        """Warn of each repository in the request's policies that the Swarm's jobs cannot use yet."""
         policies = backup_policies(request.workloads) | request.contents.policies
         names = {policy.to for policy in policies.values()} if cluster.swarm else set()
         faults = []
@@ -228,6 +250,7 @@ class VolumeChecks:
         return tuple(f"backups cannot work yet: {fault}" for fault in faults if fault)
 
     async def _place_note(self, cluster: _Cluster, spec: WorkloadSpec, volume: str) -> str:
+        """Say where a volume that the workload newly mounts exists, or that it is new. May return ""."""
         if cluster.swarm is None:
             return ""
         if note := site_note(cluster.sites[volume]):
@@ -262,15 +285,16 @@ class VolumeChecks:
         return [(one, read[name]) for one, name in zip(requests, names, strict=True)]
 
     async def _read(self, name: str, stored: Mapping[str, WorkloadSpec], volumes: Collection[str]) -> _Cluster:
-        if self.static.has(name) and (sight := await self.static.snapshot(name)).kind in CONTAINERS:
-            why = "a classic Swarm runs no jobs" if sight.kind is ClusterKind.CLASSIC else ""
-            return _Cluster(name, False, stored, engines=len(sight.engines), no_backups=why)
+        """Read where the `volumes` of a cluster live. An unreachable Swarm raises no error: it just adds no facts."""
+        snapshot = await self.static.snapshot(name) if self.static.has(name) else None
+        if snapshot is not None and snapshot.kind in CONTAINERS:
+            why = "a classic Swarm runs no jobs" if snapshot.kind is ClusterKind.CLASSIC else ""
+            return _Cluster(name, False, stored, engines=len(snapshot.engines), no_backups=why)
         pins_volumes = name not in self.pins.shared
         try:
             async with asyncio.timeout(READ_S):
                 swarm = await self.pins.read(name, await self.clusters.manager(name), volumes)
         except (NotFoundError, NotReadyError, UnavailableError, TimeoutError):
             return _Cluster(name, pins_volumes, stored)
-        return _Cluster(
-            name, pins_volumes, stored, swarm, {one: site_of(swarm, one) for one in volumes if pins_volumes}
-        )
+        sites = {volume: site_of(swarm, volume) for volume in volumes} if pins_volumes else {}
+        return _Cluster(name, pins_volumes, stored, swarm, sites)

@@ -25,7 +25,10 @@ from skep.ports import Engines
 
 @dataclass(frozen=True, slots=True)
 class ClusterCommands:
-    """Changes are unavailable during the start, when another controller may still be acting."""
+    """Carries out the commands that concern a cluster instead of an object.
+
+    Changes are unavailable during the start, when another controller may still be acting.
+    """
 
     catalog: SpecCatalog
     clusters: ClusterRegistry
@@ -64,15 +67,16 @@ class ClusterCommands:
         records = self.observations.records()
         await self.clusters.accept(cluster, swarm_id)
         self.event_log.report(f"cluster/{cluster}", "Accepted", f"Swarm {swarm_id} {attribution(by.who, by.why)}")
-        for stack in await self.catalog.list(Kind.STACK) if swarm_id != NO_SWARM_ID else ():
-            if records.made_in(stack.key) == cluster and not (stack.removed or stack.fault):
-                await self.commands.retry(stack.key, Caller(by.who, by.why or f"cluster {cluster} is a new Swarm"))
+        if swarm_id != NO_SWARM_ID:
+            for stack in await self.catalog.list(Kind.STACK):
+                if records.made_in(stack.key) == cluster and not (stack.removed or stack.fault):
+                    await self.commands.retry(stack.key, Caller(by.who, by.why or f"cluster {cluster} is a new Swarm"))
         await self.event_log.flush()
         self.wakeups.cluster_changed(cluster)
         return await self.status.cluster(cluster)
 
     async def export(self, name: str) -> ExportView:
-        """A Swarm's nodes as groups of hosts, for `apply` with `adopt`."""
+        """Describe a Swarm's nodes as groups of hosts, for `apply` with `adopt`."""
         groups = {node.id: node.group for node in (await self.nodes.list(name)).nodes}
         nodes = await (await self.clusters.manager(name)).nodes()
         engines = self.static.known(name).engines if self.static.defines(name) else ()

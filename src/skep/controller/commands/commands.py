@@ -30,7 +30,10 @@ from skep.store.documents import SpecDocument, spec_of
 
 
 class Commands:
-    """Every command may raise any SkepError: NotFoundError for an unknown key, ConflictError for another generation."""
+    """Carries out the commands that change the specs of groups, workloads and stacks.
+
+    Every command may raise any SkepError: NotFoundError for an unknown key, ConflictError for another generation.
+    """
 
     def __init__(self, intake: Intake, writer: SpecWriter, homes: GroupHomes, volumes: Volumes) -> None:
         self._intake = intake
@@ -60,14 +63,17 @@ class Commands:
         of_data = await self._intake.data_notes(admitted)
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
         apply = partial(self._apply_one, admitted, by, options)
-        async with self._intake.hosts.applying if warnings else nullcontext():
+        has_hosts = bool(warnings)  # it has an entry for each group of hosts
+        async with self._intake.hosts.applying if has_hosts else nullcontext():
             changes = {spec.key: await apply(spec) for spec in specs if spec.key.kind is Kind.GROUP}
         changes |= {spec.key: await apply(spec) for spec in makers_first(specs) if spec.key not in changes}
-        for listener in () if options.is_from_store else self.on_applied:
-            await listener(specs)
+        if not options.is_from_store:
+            for listener in self.on_applied:
+                await listener(specs)
         return await self._finished([with_notes(with_notes(changes[spec.key], warnings), of_data) for spec in specs])
 
     async def _require_generations(self, keys: Sequence[Key], by: Caller, generations: Mapping[str, int]) -> None:
+        """Raise unless each object is at the generation that `generations` expects, before anything is stored."""
         require_one(keys, by.if_generation)
         if unknown := generations.keys() - set(map(str, keys)):
             raise InvalidError([Fault(f"{key} is not in the files", "ifGenerations") for key in sorted(unknown)])
@@ -99,6 +105,7 @@ class Commands:
             await self._event_log.flush()
 
     async def _finished(self, changes: Sequence[ChangeView]) -> tuple[ChangeView, ...]:
+        """Reset any unreadable record of the changed objects, and add the last notes to the changes."""
         for change in changes:
             if change.change != "unchanged":
                 await self._observations.mend(Key.parse(change.key))
@@ -142,6 +149,7 @@ class Commands:
         return await self._finished([await self._mark_deleted(key, by, again, leave) for key, leave in doomed.items()])
 
     async def _mark_deleted(self, key: Key, by: Caller, again: bool, leave: bool) -> ChangeView:
+        """Store that the object is being deleted. Its reconciler then removes the members, and at last the spec."""
         before = await self._catalog.require(key)
         predictor = self._writer.predictor
         after = await self._catalog.mark_removed(key, self._writer.author(by), again=again, leave=leave)
@@ -182,8 +190,10 @@ class Commands:
         """Free the objects in the files, skipping missing ones. Frees none if one of them is being deleted."""
         keys = keys_in(files, by.if_generation)
         changes = []
-        if going := sorted([str(key) for key in keys if (one := await self._catalog.get(key)) and one.removed]):
-            raise RefusedError(f"deletion of {', '.join(going)} is already in progress; nothing was freed")
+        documents = [await self._catalog.get(key) for key in keys]
+        deleting = sorted(str(document.key) for document in documents if document and document.removed)
+        if deleting:
+            raise RefusedError(f"deletion of {', '.join(deleting)} is already in progress; nothing was freed")
         for key in keys:
             await self._volumes.require_freeable(key)
         for key in keys:
@@ -195,10 +205,16 @@ class Commands:
 
     async def retry(self, key: Key, by: Caller) -> ChangeView:
         """Store the same spec as a new generation, which resets the back-off (W38). Exited servers restart."""
-        return (await self._finished([await self._writer.update(key, by, partial(self._retried, by))]))[0]
+        change = await self._writer.update(key, by, partial(self._retried, by))
+        return (await self._finished([change]))[0]
 
     async def _retried(self, by: Caller, document: SpecDocument) -> Update:
-        """A stack's servers go first, or its deploy would fail on them at once."""
+        """Return the update that retries an object, and restart the exited servers of a stack.
+
+        A *server* is a service that should never exit, but that Swarm leaves down after exit code 0.
+
+        A stack's servers go first, or its deploy would fail on them at once.
+        """
         update = await self._kinds[document.key.kind].retried(document)
         for workload in await self._observations.owned_by(document.key):
             if self._has_exited(workload):
@@ -206,6 +222,7 @@ class Commands:
         return replace(update, restart=self._has_exited(document))
 
     def _has_exited(self, document: SpecDocument) -> bool:
+        """Whether the object is a workload with an exited server, as last observed."""
         if document.key.kind is not Kind.WORKLOAD or document.removed or document.stopped:
             return False
         seen = self._observations.seen(document.key)
@@ -213,7 +230,8 @@ class Commands:
 
     async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
         """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
-        return await self._noted(await self._writer.update(key, by, partial(self._kinds[key.kind].scaled, count=count)))
+        change = await self._writer.update(key, by, partial(self._kinds[key.kind].scaled, count=count))
+        return await self._noted(change)
 
     async def rollback(self, key: Key, to: int | None, by: Caller) -> ChangeView:
         """Store the template of generation `to` as a new generation (W48).
@@ -237,7 +255,7 @@ class Commands:
         return replace(change, notes=pause_notes([document, *owned]))
 
     async def _pause(self, key: Key, record: Record, by: Caller) -> ChangeView:
-        """An automatic pause becomes a manual one, which a new spec does not end."""
+        """Store the pause of one object. An automatic pause becomes a manual one, which a new spec does not end."""
         for _ in range(WRITE_ATTEMPTS):
             document = await self._writer.updatable(key, by.if_generation)
             if is_paused_by_user(document):

@@ -22,7 +22,8 @@ async def to_delete(
     await checks.refuse_owned("delete", sorted(keys))
     others = await checks.catalog.list() if any(key.kind is Kind.GROUP for key in keys) else ()
     places = topology.places([document for document in others if document.owner is None])
-    hosts = {one.key for one in others if one.key.kind is Kind.GROUP and topology.lender(spec_of(one.spec))}
+    hosts = {other.key for other in others if other.key.kind is Kind.GROUP and topology.lender(spec_of(other.spec))}
+    # These groups of managers are deleted, but their Swarms stay, so nothing loses its cluster.
     kept = [p for p in places if p.key in keys & hosts and p.role is Role.MANAGER and not dissolve]
     dependants = _dependants(keys if cascade else keys - {p.key for p in kept}, places)
     if dependants and not cascade:
@@ -43,7 +44,7 @@ def keys_in(files: Sequence[SourceFile], if_generation: int | None) -> list[Key]
 
 
 def groups_last(keys: set[Key]) -> list[Key]:
-    """The order in which objects are deleted or freed."""
+    """Sort the keys into the order in which objects are deleted or freed."""
     return sorted(keys, key=lambda key: (key.kind is Kind.GROUP, key.name))
 
 

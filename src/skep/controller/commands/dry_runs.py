@@ -26,7 +26,10 @@ PAUSED = "rollouts wait until you resume them. Healing and scaling continue"
 
 
 class DryRuns:
-    """Stores nothing and records no event. Raises the errors that the real command would raise."""
+    """Plans the commands of `Commands`.
+
+    Stores nothing and records no event. Raises the errors that the real command would raise.
+    """
 
     def __init__(
         self, intake: Intake, writer: SpecWriter, homes: GroupHomes, preview: Preview, lifecycle: Lifecycle
@@ -42,7 +45,8 @@ class DryRuns:
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         """Validate the files and return the keys that they define. Services that could be adopted are no fault."""
-        return tuple(str(spec.key) for spec in (await self._intake.admit(files, ApplyOptions(adopt=True))).specs)
+        admitted = await self._intake.admit(files, ApplyOptions(adopt=True))
+        return tuple(str(spec.key) for spec in admitted.specs)
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make."""
@@ -108,6 +112,7 @@ class DryRuns:
         return tuple([await self._deletion(one, leave) for one, leave in doomed.items()])
 
     async def _change(self, document: SpecDocument, request: DryRun) -> PlanView:
+        """Plan a scale, rollback, retry, pause or resume. A pause or resume that is not needed is "unchanged"."""
         kind = self._kinds[document.key.kind]
         match request.command:
             case "scale":

@@ -20,7 +20,7 @@ Notes = Mapping[Key, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Admitted:
-    """The specs of a request, in the order of its files."""
+    """The checked specs of a request, in the order of its files. `notes` explain replaced cluster names."""
 
     parsed: Sequence[ParsedSpec]
     candidates: Mapping[Key, Candidate]
@@ -31,12 +31,18 @@ class Admitted:
         return [one.spec for one in self.parsed]
 
     def data(self) -> list[DataRequest]:
-        return [one for kind in Kind for key, its in self.candidates.items() if key.kind is kind for one in its.data()]
+        """Return the inputs of the checks of volumes and networks, ordered by the objects' kinds."""
+        ordered = (candidate for kind in Kind for key, candidate in self.candidates.items() if key.kind is kind)
+        return [request for candidate in ordered for request in candidate.data()]
 
 
 @dataclass(frozen=True, slots=True)
 class Intake:
-    """Stores nothing. Raises InvalidError or RefusedError with all faults found."""
+    """Turns the files of a request into checked specs.
+
+    It stores nothing, and raises InvalidError or RefusedError with all faults found. `second_names` maps the other
+    names of a Swarm to the name that skep uses for it.
+    """
 
     kinds: Mapping[Kind, KindHandler]
     checks: Checks
@@ -72,8 +78,9 @@ class Intake:
     async def check_images_and_hosts(self, admitted: Admitted, options: ApplyOptions) -> Notes:
         """Look up images and log in to hosts. Returns the notes of each group of hosts."""
         parsed = admitted.parsed
-        found = await asyncio.gather(*(admitted.candidates[one.spec.key].image_faults() for one in parsed))
-        if faults := [replace(fault, file=one.file) for one, some in zip(parsed, found, strict=True) for fault in some]:
+        found = await asyncio.gather(*(admitted.candidates[source.spec.key].image_faults() for source in parsed))
+        faults = [replace(fault, file=source.file) for source, own in zip(parsed, found, strict=True) for fault in own]
+        if faults:
             raise InvalidError(faults)
         return await HostChecks(self.hosts).check(parsed, adopt=options.adopt)
 

@@ -59,20 +59,31 @@ class _Target:
 
 @dataclass(frozen=True, slots=True)
 class _Decision:
-    """`plans` has one plan for each target. Before them, it has that of their `stack`, if the command names one."""
+    """The outcome of planning a command: its workloads in the order of acting, and their plans.
+
+    `plans` has one plan for each target. Before them, it has that of their `stack`, if the command names one.
+    """
 
     stack: SpecDocument | None
     targets: Sequence[_Target]
     plans: Sequence[PlanView]
 
     @property
+    def target_plans(self) -> Sequence[PlanView]:
+        """The plans without that of the stack."""
+        return self.plans[1:] if self.stack else self.plans
+
+    @property
     def changed(self) -> list[str]:
         """The names of the workloads that the command changes."""
-        return [Key.parse(plan.key).name for plan in self.plans[bool(self.stack) :] if plan.change != "unchanged"]
+        return [Key.parse(plan.key).name for plan in self.target_plans if plan.change != "unchanged"]
 
 
 class Lifecycle:
-    """`services` selects among the services of a stack, by their short or full names. Empty means the whole stack."""
+    """Plans and carries out `restart`, `stop` and `start`.
+
+    `services` selects among the services of a stack, by their short or full names. Empty means the whole stack.
+    """
 
     def __init__(
         self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter, runs: Runs, mounts: RealMounts, logs: PreviousLogs
@@ -102,21 +113,22 @@ class Lifecycle:
         self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
     ) -> tuple[PlanView, ...]:
         """The plan of the object, followed by those of a stack's services in the order of acting."""
-        decision = await self._decide_afresh(verb, key, services, if_generation)
+        decision = await self._observe_and_decide(verb, key, services, if_generation)
         return tuple((await self._with_files(verb, decision)).plans)
 
     async def carry_out(self, verb: Verb, key: Key, services: Sequence[str], by: Caller) -> tuple[ChangeView, ...]:
         """Store the request, and return a change for each of `plan`'s entries. A refusal changes nothing."""
-        decision = await self._decide_afresh(verb, key, services, by.if_generation)
+        decision = await self._observe_and_decide(verb, key, services, by.if_generation)
         saving = self._logs.save(decision.changed if verb == "stop" else ())
         decision, _ = await asyncio.gather(self._with_files(verb, decision), saving)
         await self._writer.require_generation(key, by.if_generation)
         author = self._writer.author(by)
         generations = {}
         stop = Stop(by.who, author.when_s, by.why)
-        if verb == "start" or (verb == "stop" and decision.stack and not services):
+        stops_whole_stack = verb == "stop" and decision.stack and not services
+        if verb == "start" or stops_whole_stack:
             await self._mark_stack(verb, decision, stop, by)
-        for target, plan in zip(decision.targets, decision.plans[bool(decision.stack) :], strict=True):
+        for target, plan in zip(decision.targets, decision.target_plans, strict=True):
             if plan.change == "unchanged":
                 continue
             if verb == "restart":
@@ -124,7 +136,8 @@ class Lifecycle:
                 generations[change.key] = change.generation
             else:
                 step = partial(_stopped if verb == "stop" else _started, stop, waits=bool(target.after))
-                self._writer.announce(DONE[verb], await self._catalog.change_stop(target.document.key, step), author)
+                document = await self._catalog.change_stop(target.document.key, step)
+                self._writer.announce(DONE[verb], document, author)
         if owner := next((one.document.owner for one in decision.targets), None):
             self._writer.changed(Key(Kind.STACK, owner.stack))  # a waiting service may have its turn already
         await self._writer.event_log.flush()
@@ -136,9 +149,13 @@ class Lifecycle:
         )
 
     async def _mark_stack(self, verb: Verb, decision: _Decision, stop: Stop, by: Caller) -> None:
-        """A stack that is stopped as a whole stops every service that it gets. The start of any service ends that."""
-        owners = (one.document.owner for one in decision.targets)
-        key = decision.stack.key if decision.stack else next((Key(Kind.STACK, o.stack) for o in owners if o), None)
+        """Store or clear the stop of the stack itself.
+
+        A stack that is stopped as a whole stops every service that it gets. The start of any service ends that.
+        """
+        owners = (target.document.owner for target in decision.targets)
+        owning_stacks = (Key(Kind.STACK, owner.stack) for owner in owners if owner)
+        key = decision.stack.key if decision.stack else next(owning_stacks, None)
         stack = await self._catalog.get(key) if key else None
         if stack is None or (stack.stopped is not None) == (verb == "stop"):
             return
@@ -149,17 +166,18 @@ class Lifecycle:
 
     # --- Decisions
 
-    async def _decide_afresh(
+    async def _observe_and_decide(
         self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
     ) -> _Decision:
+        """Observe the object again, and then plan the command. Raises RefusedError if it must not go ahead."""
         await self._catalog.require(key)
         await self._observations.refresh(key)
         document = await self._writer.updatable(key, if_generation)
         decision = self._decide(verb, document, await self._targets(document, services), is_whole=not services)
-        members = (
-            (await self._kinds[Kind.STACK].summary(document))[0].members if decision.stack and not services else ()
-        )
-        if others := ", ".join(one.id for one in members if one.life == "unmanaged"):
+        if not decision.stack or services:
+            return decision
+        view, _ = await self._kinds[Kind.STACK].summary(document)
+        if others := ", ".join(member.id for member in view.members if member.life == "unmanaged"):
             note = f"skep does not manage these services, and leaves them as they are: {others}"
             return replace(decision, plans=[replace(decision.plans[0], notes=(note,)), *decision.plans[1:]])
         return decision
@@ -179,7 +197,8 @@ class Lifecycle:
         workloads = [document]
         if document.key.kind is Kind.STACK:
             owned = {_service(one): one for one in await self._observations.owned_by(document.key) if not one.removed}
-            workloads = [owned[name] for name in {_short_name(document, owned, one) for one in services} or owned]
+            selected = {_short_name(document, owned, service) for service in services}
+            workloads = [owned[name] for name in selected or owned]
         return [await self._target(one) for one in workloads]
 
     async def _target(self, workload: SpecDocument) -> _Target:
@@ -194,12 +213,15 @@ class Lifecycle:
         return [run.name for history in histories for run in history.runs if run.state.is_active]
 
     def _decide(self, verb: Verb, document: SpecDocument, targets: Sequence[_Target], *, is_whole: bool) -> _Decision:
+        """Plan the command without any call. `is_whole`: it names no single services. Raises RefusedError."""
         stack = document if document.key.kind is Kind.STACK else None
-        if stack and verb == "restart" and (why := _standstill(stack)):
+        if stack and verb == "restart" and (why := _rollout_block(stack)):
             raise RefusedError(f"cannot restart {stack.key}: {why}")
         targets = _ordered(verb, stack, targets) if stack else targets
         is_named = not (stack and is_whole)
-        refusals = ((one.document.key, _refusal(verb, one, is_named) or self._loss(verb, one)) for one in targets)
+        refusals = (
+            (one.document.key, _refusal(verb, one, is_named) or self._volume_loss(verb, one)) for one in targets
+        )
         if faults := [f"cannot {verb} {key}: {why}" for key, why in refusals if why]:
             raise RefusedError("\n".join(faults))
         plans = [replace(self._plan(verb, one), generation=one.document.generation) for one in targets]
@@ -209,8 +231,11 @@ class Lifecycle:
         change = DONE[verb] if is_marked or any(one.change != "unchanged" for one in plans) else "unchanged"
         return _Decision(stack, targets, [PlanView(str(stack.key), change, generation=stack.generation), *plans])
 
-    def _loss(self, verb: Verb, target: _Target) -> str:
-        """`docker restart` keeps anonymous volumes, so nobody expects a restart to delete them."""
+    def _volume_loss(self, verb: Verb, target: _Target) -> str:
+        """Return why a restart would lose data on a plain Engine, or "".
+
+        `docker restart` keeps anonymous volumes, so nobody expects a restart to delete them.
+        """
         seen = self._observations.seen(target.document.key)
         name = target.spec.name
         if verb != "restart" or target.spec.stack or not (seen and isinstance(seen.actuator, ContainerActuator)):
@@ -220,14 +245,19 @@ class Lifecycle:
         return f"new containers would lose its anonymous volumes. Run `skep workload stop {name} --wait`, and start it"
 
     def _plan(self, verb: Verb, target: _Target) -> PlanView:
+        """Plan the command for one workload."""
         key = str(target.document.key)
         stop = target.document.stopped
         spec = target.spec
         if verb == "restart":
-            why = _needs_no_restart(target) or ("" if spec.count or spec.mode == "global" else "it has no replicas")
+            why = _needs_no_restart(target)
+            if not why and not spec.count and spec.mode != "global":
+                why = "it has no replicas"
             if why:
                 return PlanView(key, "unchanged", notes=(f"not restarted: {why}",))
-            return PlanView(key, DONE[verb], effects=_effects("replace", target.view.current), notes=self._pace(target))
+            return PlanView(
+                key, DONE[verb], effects=_effects("replace", target.view.current), notes=self._restart_notes(target)
+            )
         step = partial(_stopped if verb == "stop" else _started, Stop("", 0.0), waits=bool(target.after))
         if step(stop) == stop:
             told = (f"already stopped {attribution(stop.who, stop.why)}",) if stop and verb == "stop" else ()
@@ -239,7 +269,8 @@ class Lifecycle:
             return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), notes=notes)
         if self._has_finished(target):
             return PlanView(key, DONE[verb], notes=("it has finished, and does not run again",))
-        count = spec.count if spec.mode == "replicated" and not (stop and stop.phase == "queued") else 0
+        still_runs = stop is not None and stop.phase == "queued"
+        count = spec.count if spec.mode == "replicated" and not still_runs else 0
         return PlanView(key, DONE[verb], effects=_effects("start", count), notes=order)
 
     def _has_finished(self, target: _Target) -> bool:
@@ -256,7 +287,7 @@ class Lifecycle:
         )
         return is_same and has_ended and with_restart(target.spec).restart.may_complete
 
-    def _pace(self, target: _Target) -> tuple[str, ...]:
+    def _restart_notes(self, target: _Target) -> tuple[str, ...]:
         """The notes on a restart's downtime, and on anything that it cannot keep."""
         seen = self._observations.seen(target.document.key)
         spec = target.spec
@@ -274,18 +305,24 @@ def _ordered(verb: Verb, stack: SpecDocument, targets: Sequence[_Target]) -> lis
     needs = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
     order = start_order({service: needs.get(service, ()) for service in chosen})
     after: dict[str, list[str]] = {service: [] for service in order}
-    for service in order if verb != "restart" else ():
-        for other in (one.service for one in needs.get(service, ()) if one.service in chosen):
-            later, earlier = (other, service) if verb == "stop" else (service, other)
-            after[later].append(earlier)
-    return [replace(chosen[one], after=tuple(after[one])) for one in (order[::-1] if verb == "stop" else order)]
+    for service in order:
+        for dependency in (need.service for need in needs.get(service, ()) if need.service in chosen):
+            if verb == "stop":
+                after[dependency].append(service)
+            elif verb == "start":
+                after[service].append(dependency)
+    if verb == "stop":
+        order = order[::-1]
+    return [replace(chosen[service], after=tuple(after[service])) for service in order]
 
 
 def _service(workload: SpecDocument) -> str:
+    """Return the workload's name in its stack file, which lacks the stack's prefix."""
     return workload.key.name.removeprefix(f"{workload.owner.stack}_" if workload.owner else "")
 
 
 def _short_name(stack: SpecDocument, owned: Mapping[str, SpecDocument], given: str) -> str:
+    """Find the stack's service that a user has named, with or without the prefix. Raises unless it is deployed."""
     name = given if given in owned else given.removeprefix(f"{stack.key.name}_")
     if name in owned:
         return name
@@ -318,11 +355,11 @@ def _refusal(verb: Verb, target: _Target, is_named: bool) -> str:
     if record.settled and is_newer(document, record) and not document.paused:
         kind, name = owner.split()
         return f"its release is unfinished. Wait for it with `skep wait {kind}/{name}`, or roll it back"
-    return _standstill(document)
+    return _rollout_block(document)
 
 
-def _standstill(document: SpecDocument) -> str:
-    """Why nothing of the object may roll now."""
+def _rollout_block(document: SpecDocument) -> str:
+    """Return why no rollout of the object may begin now, or "": it is stopped or paused."""
     kind = document.key.kind
     name = document.key.name
     if stop := document.stopped:
@@ -333,15 +370,18 @@ def _standstill(document: SpecDocument) -> str:
 
 
 def _needs_no_restart(target: _Target) -> str:
+    """Return why a restart makes no sense for the workload, or "": it is stopped, a job, or has finished."""
     document = target.document
     view = target.view
     restart = with_restart(target.spec).restart
     if document.stopped:
-        return _standstill(document)
+        return _rollout_block(document)
     if target.spec.schedule:
         return f"it is a job. To run it now, use `skep job run {document.key.name}`"
-    if restart.once or view.completed or target.record.ledger.completed:
-        return "it is a job" if restart.once else "it has completed, and would run again"
+    if restart.once:
+        return "it is a job"
+    if view.completed or target.record.ledger.completed:
+        return "it has completed, and would run again"
     return "it has exited, and would run again" if restart.is_one_shot and view.desired and not view.current else ""
 
 
@@ -362,7 +402,10 @@ async def restarted(document: SpecDocument) -> Update:
 
 
 def _stopped(new: Stop, before: Stop | None, *, waits: bool) -> Stop | None:
-    """A stop keeps its first author. Repeated for a single service, it no longer waits for its turn."""
+    """Return the stop to store after the request `new`. `waits`: other services must stop first.
+
+    A stop keeps its first author. Repeated for a single service, it no longer waits for its turn.
+    """
     if before is None:
         return replace(new, phase="queued") if waits else new
     if before.phase == "ending":
@@ -371,6 +414,7 @@ def _stopped(new: Stop, before: Stop | None, *, waits: bool) -> Stop | None:
 
 
 def _started(new: Stop, before: Stop | None, *, waits: bool) -> Stop | None:
+    """Return the stop to store after a start, or None to end it. `waits`: other services must start first."""
     if before is None or before.phase == "queued" or not waits:
         return None
     return before if before.phase == "ending" else replace(new, phase="ending")

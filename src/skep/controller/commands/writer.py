@@ -31,7 +31,7 @@ RESOLVED_AGAIN = "image resolved again"
 
 @dataclass(frozen=True, slots=True)
 class SpecWriter:
-    """`changed` is called with each key whose spec was written."""
+    """Writes the specs of all commands. `changed` is called with each key whose spec was written."""
 
     catalog: SpecCatalog
     event_log: EventLog
@@ -78,13 +78,14 @@ class SpecWriter:
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation, notes=stop_notes(after))
             effects = await self.predictor.of(earlier, spec, adopt=adopt, resolve=update.resolve, request=request)
-            other, logged = (
-                await _differences(before.spec, after.spec) if before and change == "configured" else ((), ())
-            )
+            differing: tuple[FieldView, ...] = ()
+            logged: tuple[str, ...] = ()
+            if before and change == "configured":
+                differing, logged = await _differences(before.spec, after.spec)
             self.announce(change, after, changed=logged)
-            descriptions = tuple(map(explain_field, other))
+            descriptions = tuple(map(explain_field, differing))
             notes = (*await self.predictor.held_data(earlier, spec, request), *stop_notes(after))
-            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects, notes=notes)
+            return ChangeView(str(spec.key), change, after.generation, descriptions, differing, effects, notes=notes)
         raise changed_too_often(spec.key)
 
     async def update(self, key: Key, by: Caller, step: Callable[[SpecDocument], Awaitable[Update]]) -> ChangeView:
@@ -134,9 +135,13 @@ class SpecWriter:
 
 
 def _reason(update: Update, why: str) -> str:
-    if told := RESOLVED_AGAIN if update.resolve else "restart" if update.restart else "":
+    """Return the reason that the revision stores: the user's `why`, with the sort of change that no field shows."""
+    if update.resolve or update.restart:
+        told = RESOLVED_AGAIN if update.resolve else "restart"
         return f"{why}; {told}" if why else told
-    return why or (f"rollback to generation {update.restores}" if update.restores else "")
+    if update.restores and not why:
+        return f"rollback to generation {update.restores}"
+    return why
 
 
 async def _differences(old: bytes, new: bytes) -> tuple[tuple[FieldView, ...], tuple[str, ...]]:

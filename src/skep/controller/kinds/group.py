@@ -14,7 +14,7 @@ from skep.store.documents import SpecDocument
 
 
 class GroupKind(MemberKind):
-    """A group's count is its size."""
+    """Handles groups. A group's count is its size."""
 
     kind = Kind.GROUP
     pause_notes = ()
@@ -33,13 +33,14 @@ class GroupKind(MemberKind):
         return replace(spec, allocation=Allocation(size=count))
 
     def _restored(self, old: Spec, present: Spec) -> Spec:
-        """The present hosts need the present way to log in to them."""
+        """Return the spec that a rollback stores. The present hosts need the present way to log in to them."""
         spec = super()._restored(old, present)
         assert isinstance(spec, GroupSpec) and isinstance(present, GroupSpec)
         has_other_hosts = spec != old and self._hosts.topology.lender(present)
         return replace(spec, instance=present.instance) if has_other_hosts else spec
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
+        """Free the group. Also release its hosts, and forget a Swarm that it has formed on another server."""
         abandoned = await self._homes.formed_elsewhere(key)
         hosts = await self._hosts.place_of(key)
 

@@ -1,4 +1,4 @@
-"""The interface of a kind of object. A new kind implements it, and is listed in `control_plane.py`."""
+"""The interface of a kind of object. A new kind implements it, and is registered in `features/objects.py`."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -30,6 +30,7 @@ class Update:
     restores: the generation that a rollback returns to.
     deploy, outside: a stack's deploy, and the deploy of another tool that enters the history before it.
     plan: describes the change instead of the differing fields.
+    delivery: the mark of the files from which an installation has sent a stack (`stacks/deliveries.py`).
     """
 
     spec: Spec
@@ -63,11 +64,16 @@ class Candidate(Protocol):
     async def plan(self, worlds: Worlds) -> PlanView:
         """The effects of `store`."""
 
-    async def store(self, write: Write, if_generation: int | None) -> ChangeView: ...
+    async def store(self, write: Write, if_generation: int | None) -> ChangeView:
+        """Store the spec through `write`, and describe the change."""
+        ...
 
 
 class KindHandler(Protocol):
-    """Methods that return an `Update` or a plan change nothing. They raise RefusedError if the command cannot work."""
+    """Everything in which groups, workloads and stacks differ, for commands, dry runs and status.
+
+    Methods that return an `Update` or a plan change nothing. They raise RefusedError if the command cannot work.
+    """
 
     pause_notes: tuple[str, ...]
     """The limits of a pause, for its plan."""
@@ -79,7 +85,7 @@ class KindHandler(Protocol):
         """Finish commands that a crash has interrupted. `documents` are those of all kinds at the term's start."""
 
     async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
-        """Raises InvalidError. `request` has all specs that are applied together."""
+        """Run the kind's own checks, which raise InvalidError. `request` has all specs that are applied together."""
 
     def with_count(self, spec: Spec, count: int) -> Spec: ...
 
@@ -99,7 +105,7 @@ class KindHandler(Protocol):
         """The effects of a retry, or of the end of a pause."""
 
     async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
-        """`leave`: the object's hosts leave their Swarm."""
+        """Return the effects of deleting the object. `leave`: the object's hosts leave their Swarm."""
 
     async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
         """The object's row in lists, and the monotonic time of its observation, if any."""

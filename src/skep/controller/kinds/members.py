@@ -79,7 +79,7 @@ class MemberCandidate:
 
 
 class MemberKind(KindHandler):
-    """`backend` creates the kind's backend for a term."""
+    """The base of the handlers for groups and workloads. `backend` creates the kind's backend for a term."""
 
     kind: Kind
 
@@ -98,7 +98,7 @@ class MemberKind(KindHandler):
         return reconciler
 
     async def resume_work(self, documents: Sequence[SpecDocument]) -> None:
-        """The ledger resumes everything."""
+        """Do nothing: the reconciler resumes all interrupted actions from the ledger, which lists them."""
 
     async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
         return MemberCandidate(self._parts, parsed, options)
@@ -129,6 +129,7 @@ class MemberKind(KindHandler):
         return Update(spec, restores=revision.generation, notes=_policy_notes(target, spec))
 
     def _restored(self, old: Spec, present: Spec) -> Spec:
+        """Return the spec that a rollback stores: the `old` one, with the `present` count."""
         return sized_like(old, present)
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
@@ -176,6 +177,7 @@ class MemberKind(KindHandler):
 
 
 def _policy_notes(target: Spec, restored: Spec) -> tuple[str, ...]:
+    """Name the backup policies that a rollback keeps, although its `target` has other ones."""
     if isinstance(target, WorkloadSpec) and isinstance(restored, WorkloadSpec):
         return kept_policy_notes([target], [restored])
     return ()

@@ -44,6 +44,8 @@ STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps it
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
+    """Implements Candidate for a stack, with the survey of its cluster that admitted it."""
+
     requests: StackRequests
     spec: StackSpec
     survey: StackSurvey
@@ -54,7 +56,7 @@ class _Candidate:
         return [data_request(self.survey)]
 
     def line_of(self, path: str) -> int:
-        """Only the client knows the lines of the stack files."""
+        """Return 0: only the client knows the lines of the stack files."""
         return 0
 
     async def image_faults(self) -> list[Fault]:
@@ -72,7 +74,7 @@ class _Candidate:
 
 
 class StackKind(KindHandler):
-    """A stack has no members. It owns one workload for each service."""
+    """Handles stacks. A stack has no members. It owns one workload for each service."""
 
     pause_notes = (SWARM_CONTINUES,)
 
@@ -101,8 +103,15 @@ class StackKind(KindHandler):
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
         parts = self._parts
         status = self._status
-        one = self.requests.surveyor
-        clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
+        surveyor = self.requests.surveyor
+        clusters = StackClusters(
+            surveyor.catalog,
+            surveyor.topology,
+            surveyor.clusters,
+            surveyor.static,
+            surveyor.objects,
+            surveyor.controller,
+        )
         check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(
             status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback, self._transfers.of
@@ -121,6 +130,7 @@ class StackKind(KindHandler):
         return self._reconciler
 
     def _started(self) -> StackReconciler:
+        """Return the reconciler. Raises UnavailableError until a term has created it."""
         if self._reconciler is None:
             raise UnavailableError(STARTING)
         return self._reconciler
@@ -162,10 +172,15 @@ class StackKind(KindHandler):
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
-        """A stack also restores its counts and images."""
+        """Return the update of a rollback. Unlike a workload, a stack also restores its counts and images."""
         back = await self.requests.admit_rollback(document, to)
         return Update(
-            back.spec, True, restores=back.deploy.restores, deploy=back.deploy, outside=back.outside, plan=back.plan
+            back.spec,
+            again=True,
+            restores=back.deploy.restores,
+            deploy=back.deploy,
+            outside=back.outside,
+            plan=back.plan,
         )
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
@@ -193,6 +208,7 @@ class StackKind(KindHandler):
         return PlanView(str(document.key), "removed", stack=stack)
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:
+        """Return a note for each anonymous volume that the stack's deletion keeps."""
         if not (cluster := (await self._parts.observations.record(key)).made_in):
             return ()
         try:
@@ -208,7 +224,7 @@ class StackKind(KindHandler):
         return view, self._parts.clock.monotonic_s() - view.observed_age_s
 
     async def describe(self, document: SpecDocument) -> KeyView:
-        """The reconciler updates a stack's document during a deploy, so it is read again."""
+        """Return the stack's status. The reconciler updates its document during a deploy, so that is read again."""
         return await self._started().view(await self._catalog.require(document.key))
 
 

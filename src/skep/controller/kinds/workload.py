@@ -17,6 +17,8 @@ from skep.store.documents import SpecDocument, spec_of
 
 
 class _Candidate(MemberCandidate):
+    """Implements Candidate for a workload: adds the checks of its volumes, and of its image with `--resolve`."""
+
     def data(self) -> Sequence[DataRequest]:
         return [DataRequest(self.parsed.spec.key, [_workload(self.parsed.spec)])]
 
@@ -32,7 +34,10 @@ class _Candidate(MemberCandidate):
 
 
 class WorkloadKind(MemberKind):
-    """A stack's workload can be scaled, retried and paused. All other changes go through its stack."""
+    """Handles workloads.
+
+    A stack's workload can be scaled, retried and paused. All other changes go through its stack.
+    """
 
     kind = Kind.WORKLOAD
     pause_notes = (SWARM_CONTINUES,)
