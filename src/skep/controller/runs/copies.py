@@ -40,7 +40,10 @@ class _Original:
 
 @dataclass(frozen=True, slots=True)
 class Copies:
-    """Methods raise NotReadyError while a run must wait, and RefusedError if it cannot start."""
+    """Builds the job of a run from its workload.
+
+    Methods raise NotReadyError while a run must wait, and RefusedError if it cannot start.
+    """
 
     catalog: SpecCatalog
     observations: Observations
@@ -52,7 +55,7 @@ class Copies:
     controller: str
 
     async def workload(self, name: str) -> tuple[SpecDocument, WorkloadSpec]:
-        """Raises NotFoundError also for a workload that is being deleted."""
+        """Return the stored workload. Raises NotFoundError also for a workload that is being deleted."""
         document = await self.catalog.sound(Key(Kind.WORKLOAD, name))
         spec = spec_of(document.spec)
         if document.removed or not isinstance(spec, WorkloadSpec):
@@ -65,13 +68,14 @@ class Copies:
         return seen.cluster if seen else ""
 
     def is_on_swarm(self, name: str) -> bool:
-        """False also if that is not known yet."""
+        """Whether the workload runs on a Swarm. False also if that is not known yet."""
         seen = self.observations.seen(Key(Kind.WORKLOAD, name))
         return seen is not None and isinstance(seen.actuator, ServiceActuator)
 
     async def job(self, stored: StoredRun) -> Job:
-        """Also pins the volumes that have no pin yet."""
-        if self.clock.wall_s() < stored.run.created_s + DEPLOY_S and await self._is_changing(stored.run.workload):
+        """Build the run's job. Also pins the volumes that have no pin yet, so that later tasks find their node."""
+        may_wait = self.clock.wall_s() < stored.run.created_s + DEPLOY_S
+        if may_wait and await self._is_changing(stored.run.workload):
             raise NotReadyError(f"waiting for a change of {stored.run.workload}")
         original = await self._original(stored.run.workload)
         spec = original.spec
@@ -82,9 +86,8 @@ class Copies:
         if original.containers:
             return Job(cluster, container_job(original.containers.rendered, spec, stored, self.controller), engines)
         body = service_job(await self._service(original), spec, stored, self.controller)
-        return Job(
-            cluster, await self._pinned(original, body), login=self.client_logins.of(spec) if spec.stack else None
-        )
+        body = await self._pinned(original, body)
+        return Job(cluster, body, login=self.client_logins.of(spec) if spec.stack else None)
 
     async def writers(self, stored: StoredRun) -> Collection[str]:
         """The running services that keep the run from its volumes."""
@@ -94,7 +97,7 @@ class Copies:
         return await self._writers(original, stored, await self._engines(original, stored))
 
     async def plan(self, stored: StoredRun) -> RunPlanView:
-        """Changes nothing."""
+        """Describe the job that the run would get. Changes nothing."""
         original = await self._original(stored.run.workload)
         spec = original.spec
         cluster = original.cluster
@@ -128,6 +131,7 @@ class Copies:
     # --- The workload
 
     async def _original(self, name: str) -> _Original:
+        """Return the workload with the facts of its last reconcile."""
         document, spec = await self.workload(name)
         seen = self.observations.seen(document.key)
         if seen and isinstance(seen.actuator, ServiceActuator):
@@ -152,7 +156,10 @@ class Copies:
         return False
 
     async def _writers(self, original: _Original, stored: StoredRun, engines: Sequence[str]) -> Collection[str]:
-        """A file may give a volume to a job and to another service, so the job's own command minds only its own."""
+        """Return the running services that write the run's volumes.
+
+        A file may give a volume to a job and to another service, so the job's own command minds only its own.
+        """
         if not stored.volumes:
             return ()
         if original.containers:
@@ -164,7 +171,10 @@ class Copies:
     # --- Swarms
 
     async def _service(self, original: _Original) -> JsonObject:
-        """A stack's service has no label of skep if it was adopted unchanged, or another tool has deployed it."""
+        """Return the spec of the workload's live service, without the effects of drains and of a stop.
+
+        A stack's service has no label of skep if it was adopted unchanged, or another tool has deployed it.
+        """
         spec = original.spec
         cluster = original.cluster
         try:
@@ -215,11 +225,13 @@ class Copies:
         if not stored.replicas:
             return tuple(reachable)
         volumes = {*kept_volumes(original.spec)} if len(sources) > 1 else set()
-        for source in reachable if volumes else ():
-            if volumes.intersection(one.name for one in await self.static.engine(cluster, source).volumes({})):
-                return (source,) * stored.replicas
-        if volumes and len(reachable) < len(sources):
-            raise NotReadyError(f"volume {min(volumes)} may be on an engine that is unreachable")
+        if volumes:
+            for source in reachable:
+                listed = await self.static.engine(cluster, source).volumes({})
+                if volumes.intersection(volume.name for volume in listed):
+                    return (source,) * stored.replicas
+            if len(reachable) < len(sources):
+                raise NotReadyError(f"volume {min(volumes)} may be on an engine that is unreachable")
         return (reachable[0],) * stored.replicas
 
     async def _container_writers(self, cluster: str, volumes: Collection[str], engines: Sequence[str]) -> set[str]:

@@ -1,4 +1,4 @@
-"""Makes workloads mind their runs: none starts on a volume that a run writes, and a deletion takes the runs along."""
+"""Keeps a workload from starting on a volume that a run writes, and removes the runs of a deleted workload."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -16,20 +16,21 @@ POLL_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class RunGuard:
-    """Implements `Backend` around that of workloads. It reads nothing for a workload without runs."""
+    """Implements `Backend` as a wrapper of the workloads' backend. It reads nothing for a workload without runs."""
 
     backend: Backend
     records: RunRecords
     runner: Runner
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        """Resolve the workload, and make it wait while a run claims its volumes, or until its runs are removed."""
         spec = spec_of(document.spec)
         assert isinstance(spec, WorkloadSpec)
         resolved = await self.backend.resolve(document, record, world)
         if document.removed:
             why = await self.runner.clean_up(document.key.name) if self.records.known(document.key.name) else ""
             return replace(resolved, lingers=resolved.lingers or why, poll_s=POLL_S) if why else resolved
-        claims = [one for one in self.records.claims() if one.run.cluster in ("", resolved.cluster)]
+        claims = [claim for claim in self.records.claims() if claim.run.cluster in ("", resolved.cluster)]
         hold = "" if resolved.desired.hold or resolved.desired.stopped else awaited_run(spec, claims)
         return replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=POLL_S) if hold else resolved
 

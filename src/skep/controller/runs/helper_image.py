@@ -17,7 +17,10 @@ from skep.system.logs import log
 
 
 class HelperImage:
-    """`name` is the setting `backup_image`. Each term asks the registry once whether its tag has moved."""
+    """The image of skep's own jobs, with its digest for each cluster.
+
+    `name` is the setting `backup_image`. Each term asks the registry once whether its tag has moved.
+    """
 
     def __init__(self, store: LeaderStore, name: str) -> None:
         self.name = name
@@ -25,13 +28,17 @@ class HelperImage:
         self._looked_up: dict[str, str] = {}
 
     async def reference(self, cluster: str, manager: Engine, *, is_urgent: bool = False) -> str:
-        """A look-up is repeated until a digest is known. `is_urgent`: a service is down, so any earlier result does."""
+        """Return the reference for a job on this cluster: an alias or a digest if possible, otherwise the tag.
+
+        A look-up is repeated until a digest is known. `is_urgent`: a service is down, so any earlier result does.
+        """
         known = self._looked_up.get(cluster, "")
         if "@" not in known:
             if local := await self._without_registry(manager):
                 return local
             stored = await self._stored.get(cluster)
-            known = stored.reference if stored and is_of_tag(stored.reference, self.name) else known
+            if stored and is_of_tag(stored.reference, self.name):
+                known = stored.reference
             if known and is_urgent:
                 return known
             with suppress(RegistryError):
@@ -46,10 +53,13 @@ class HelperImage:
         """The reference if the image was copied, built or loaded, or if the setting has a digest. Otherwise ""."""
         if alias(self.name) and await manager.image(alias(self.name)):
             return alias(self.name)
-        return self.name if "@" in self.name or ((held := await manager.image(self.name)) and held.is_built) else ""
+        if "@" in self.name:
+            return self.name
+        held = await manager.image(self.name)
+        return self.name if held and held.is_built else ""
 
     async def _store(self, cluster: str, reference: str) -> None:
-        """A failure holds up no job, and the next one tries again."""
+        """Store the digest. A failure holds up no job, and the next one tries again."""
         try:
             await self._stored.put(cluster, HelperDigest(reference))
         except StaleTermError:

@@ -23,11 +23,11 @@ from skep.ports import Engine, StreamsLogs, can
 from skep.service_updates import send_update
 
 OUTPUT_S = 20.0
-"""A manager waits forever for the log of a node that has just failed."""
+"""Timeout of reading a job's output. A manager waits forever for the log of a node that has just failed."""
 
 
 class JobDriver(Protocol):
-    """One job. RejectedError means that it cannot start."""
+    """Controls one job, wherever it runs. RejectedError means that it cannot start."""
 
     async def prepare(self, job: Job) -> None:
         """Do the slow work that may be interrupted at any time."""
@@ -36,7 +36,10 @@ class JobDriver(Protocol):
         """Create and start what is missing. No container starts twice."""
 
     async def observe(self) -> Sequence[JobPart] | None:
-        """None if the job does not exist, or is incomplete. Repeats a start that has failed by chance."""
+        """Return the state of each container, or None if the job does not exist or is incomplete.
+
+        Repeats a start that has failed by chance.
+        """
 
     async def stop(self) -> Sequence[JobPart]:
         """Make sure that its containers stop and never start again. Their output stays. Returns what is left."""
@@ -59,7 +62,7 @@ class Jobs:
     controller: str
 
     async def of(self, stored: StoredRun) -> JobDriver:
-        """A run without a place, or whose cluster no longer exists, has no job."""
+        """Return the driver of a run's job. A run without a place, or whose cluster no longer exists, has no job."""
         run = stored.run
         static = self.static
         owner = self.labels(run.name)
@@ -71,7 +74,7 @@ class Jobs:
         return _EngineJob(static, run.cluster, run.workload, places, owner)
 
     def named(self, cluster: str, name: str, engine: str = "") -> JobDriver:
-        """A job of one container, on a Swarm or on the plain Engine with this source."""
+        """Return the driver of a job of one container, on a Swarm or on the plain Engine with the source `engine`."""
         if engine:
             return _EngineJob(self.static, cluster, name, {name: engine}, self.labels(name))
         return _SwarmJob(self, cluster, name, self.labels(name))
@@ -81,7 +84,7 @@ class Jobs:
         return {RUN_LABEL: name, CONTROLLER_LABEL: self.controller}
 
     async def closed_node(self, cluster: str, id: str) -> JobFailure | None:
-        """Why the node takes no task. A node is `unknown` for a moment after an election."""
+        """Return why the node takes no task, or None. A node is `unknown` for a moment after an election."""
         async with self.manager(cluster) as manager:
             node = next(iter(await manager.nodes({"id": [id]})), None)
         if node is None:
@@ -106,6 +109,11 @@ class Jobs:
 
 @dataclass(frozen=True, slots=True)
 class _SwarmJob:
+    """Implements JobDriver with one Swarm service. `owner` are the labels that identify it.
+
+    A stop *seals* the service: an update after which Swarm starts no more containers for it.
+    """
+
     jobs: Jobs
     cluster: str
     name: str
@@ -132,7 +140,7 @@ class _SwarmJob:
         return task_parts(tasks, await manager.nodes({"id": nodes}) if nodes else ())
 
     async def prepare(self, job: Job) -> None:
-        """The nodes pull the image."""
+        """Do nothing: the nodes pull the image."""
 
     async def create(self, job: Job) -> None:
         async with self._manager() as manager:
@@ -157,7 +165,10 @@ class _SwarmJob:
             return await self._parts(manager, await self._tasks(manager, service))
 
     async def end(self) -> bool:
-        """Until a service has its first task, Swarm may still make one from the spec before the seal."""
+        """Stop the job, and return whether it has certainly ended.
+
+        Until a service has its first task, Swarm may still make one from the spec before the seal.
+        """
         if parts := await self.stop():
             return all(part.end and not part.may_run for part in parts)
         async with self._manager() as manager:
@@ -177,7 +188,7 @@ class _SwarmJob:
 
 @dataclass(frozen=True, slots=True)
 class _EngineJob:
-    """`places` has the engine of each container, by name."""
+    """Implements JobDriver with containers on plain Engines. `places` has the engine of each container, by name."""
 
     static: StaticClusters
     cluster: str
@@ -196,6 +207,7 @@ class _EngineJob:
         source = self.places[name]
         has_succeeded = container.state == "exited" and not container.exit_code
         hostname = next((one.hostname for one in self.static.known(self.cluster).engines if one.source == source), "")
+        # Exit code 0 may also be due to the engine's shutdown, which only its start time shows.
         started_s = await self._engine(name).started_s() if has_succeeded else 0.0
         return container_part(container, source, hostname or source, started_s)
 
@@ -219,7 +231,8 @@ class _EngineJob:
         if container_spec.asks_for_node(job.body):
             info = await engine.info()
             values |= {placeholders.NODE_NAME: info.name, placeholders.NODE_ID: info.id}
-        body, _ = container_spec.split_networks(await with_data_files(engine, container_spec.placed(job.body, values)))
+        body = await with_data_files(engine, container_spec.placed(job.body, values))
+        body, _ = container_spec.split_networks(body)
         image = await _held_image(engine, str(body["Image"])) if "@" in str(body["Image"]) else None
         try:
             return await engine.create_container(name, {**body, "Image": image or body["Image"]})
@@ -229,7 +242,7 @@ class _EngineJob:
             return found.id if found.state == "created" else ""
 
     async def _start(self, name: str, container: str, job: Job) -> None:
-        """Engines report many rejections as 500, so inspect the container after that error (W26)."""
+        """Start a container. Engines report many rejections as 500, so inspect it after that error (W26)."""
         engine = self._engine(name)
         await connect_networks(engine, container, job.body)
         try:
@@ -245,7 +258,10 @@ class _EngineJob:
         return parts if parts and len(parts) == len(found) else None
 
     async def stop(self) -> Sequence[JobPart]:
-        """A container that never started has no output, and a late request could still start it."""
+        """Stop the running containers, and remove those that never started.
+
+        A container that never started has no output, and a late request could still start it.
+        """
         for name in self.places:
             found = await self._find(name)
             if found and found.state == "created":

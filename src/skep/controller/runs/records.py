@@ -11,7 +11,10 @@ from skep.store.documents import runs_path
 
 
 class RunRecords:
-    """`listeners` are called with the name of each workload whose runs have changed."""
+    """The stored runs of all workloads, with an index of those that claim a volume.
+
+    `listeners` are called with the name of each workload whose runs have changed.
+    """
 
     def __init__(self, store: LeaderStore) -> None:
         self._documents = Documents(store, runs_path(""), StoredRuns)
@@ -21,8 +24,11 @@ class RunRecords:
         self.listeners.append(self._note_claims)
 
     def _note_claims(self, workload: str) -> None:
-        is_claiming = (runs := self.known(workload)) and any(map(claimed_volumes, runs.runs))
-        (self._claiming.add if is_claiming else self._claiming.discard)(workload)
+        runs = self.known(workload)
+        if runs and any(map(claimed_volumes, runs.runs)):
+            self._claiming.add(workload)
+        else:
+            self._claiming.discard(workload)
 
     def workloads(self) -> list[str]:
         """The workloads that had runs when they were last read."""

@@ -32,9 +32,9 @@ from skep.planner.runs.reports import end_event
 from skep.ports import Clock
 from skep.specs.hidden_values import HiddenValues, SpecValues
 
+# A run is observed after a tenth of its age, within these limits. No event reports the end of a Swarm's task.
 POLL_MIN_S = 0.05
 POLL_MAX_S = 2.0
-"""A run is observed after a tenth of its age, within these limits. No event reports the end of a Swarm's task."""
 
 CLEANUP_MAX_S = 30.0
 """The longest pause between attempts to stop or remove the job of a run that has ended."""
@@ -46,11 +46,11 @@ RESYNC_S = 60.0
 """Interval of a look at the store for runs whose workload was freed."""
 
 RUNS = "runs"
-"""The name of this work."""
+"""The name under which the supervisor reports errors of this work."""
 
 
 class _WorkloadState(Enum):
-    """What has become of a run's workload."""
+    """The state of a run's workload, which decides whether its runs go on and are kept."""
 
     EXISTS = auto()
     LEFT = auto()
@@ -63,6 +63,9 @@ class _Work:
     """This server's work on one run. Times are monotonic.
 
     is_fresh: its job certainly does not exist yet.
+    since_s: when this task began, or last created the job.
+    stopping_s, failing_s: since when its job is being stopped, and since when its steps fail. Infinite if not.
+    parts: its containers as last observed.
     waiting: the pull of its image, which ends early when the run is changed from outside.
     """
 
@@ -78,9 +81,10 @@ class _Work:
 
 
 class Runner:
-    """`make_job` builds the job of a run, with the errors of `copies.Copies`.
+    """Gives each unfinished run a task, which takes one stored step after another.
 
-    `hold` says why a run must not start yet, or returns "". It waits for as long as that takes.
+    `make_job` builds the job of a run, with the errors of `copies.Copies`.
+    `hold` says why a run must not start yet, or returns "". The run waits for as long as that takes.
     """
 
     def __init__(
@@ -105,6 +109,7 @@ class Runner:
         self._tasks = KeyedTasks(supervisor, RUNS, self._advance, self._after_error)
 
     async def run(self) -> None:
+        """Review the runs of all workloads at every resync, forever."""
         while True:
             for workload in self._records.workloads():
                 with self._supervisor.guard(RUNS, workload):
@@ -116,10 +121,11 @@ class Runner:
         runs = await self._records.get(workload)
         workload_state = await self._workload_state(runs)
         extra = surplus(runs)
-        for one in runs.runs:
-            if workload_state is not _WorkloadState.EXISTS or one.stage is not Stage.CLOSED or one.run.name in extra:
-                self.attend(one.run)
-        if workload_state is not _WorkloadState.EXISTS and not runs.runs:
+        is_gone = workload_state is not _WorkloadState.EXISTS
+        for stored in runs.runs:
+            if is_gone or stored.stage is not Stage.CLOSED or stored.run.name in extra:
+                self.attend(stored.run)
+        if is_gone and not runs.runs:
             await self._records.erase_if_empty(workload)
             self._supervisor.forget(RUNS, workload)
 
@@ -158,7 +164,8 @@ class Runner:
         work = self._tasks.get(stored.run.name)
         if work and work.parts is not None and stored.run.state.is_active:
             return work.parts
-        return await (await self._jobs.of(stored)).observe() or ()
+        driver = await self._jobs.of(stored)
+        return await driver.observe() or ()
 
     async def _workload_state(self, runs: StoredRuns) -> _WorkloadState:
         document = await self._catalog.get(Key(Kind.WORKLOAD, runs.workload))
@@ -173,6 +180,7 @@ class Runner:
 
     @asynccontextmanager
     async def _interruptible(self, work: _Work, limit_s: float | None) -> AsyncIterator[None]:
+        """End the block without an error after `limit_s`, or as soon as the run is woken."""
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(limit_s) as work.waiting:
@@ -181,7 +189,7 @@ class Runner:
             work.waiting = None
 
     async def _advance(self, work: _Work) -> float | None:
-        """Return the pause before the next step, or None if there is none."""
+        """Take one step. Return the pause before the next one, or None if there is none."""
         work.is_woken = False
         runs = await self._records.get(work.workload)
         if (stored := runs.named(work.name)) is None:
@@ -193,6 +201,7 @@ class Runner:
         return pause_s
 
     async def _after_error(self, work: _Work, error: str) -> float:
+        """Store the error of a step in the run, and return the pause. A run ends if the errors last too long."""
         now_s = self._clock.monotonic_s()
         wall_s = self._clock.wall_s()
         work.failing_s = min(work.failing_s, now_s)
@@ -210,15 +219,20 @@ class Runner:
         return _pause_s(silent_s, POLL_MAX_S if stored and stored.run.state.is_active else CLEANUP_MAX_S)
 
     async def _step(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float | None:
+        """Choose the run's next step from its stored state: launch, watch, close or remove it."""
         name = stored.run.name
         workload_state = await self._workload_state(runs)
         if stored.verdict is None and stored.run.state.is_active:
             if workload_state is _WorkloadState.DELETED:
                 return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
-            return await (self._launch(stored, work) if stored.stage is Stage.NEW else self._watch(stored, work))
+            if stored.stage is Stage.NEW:
+                return await self._launch(stored, work)
+            return await self._watch(stored, work)
+        # The wall time at which the run is removed, or None while the history keeps it.
         removal_s = surplus(runs).get(name) if workload_state is _WorkloadState.EXISTS else 0.0
         if removal_s is not None and removal_s <= self._clock.wall_s() and not stored.run.state.is_active:
-            await (await self._jobs.of(stored)).remove()
+            driver = await self._jobs.of(stored)
+            await driver.remove()
             await self._records.change_run(runs.workload, name, lambda _: None)
             await self.review(runs.workload)
             return None
@@ -229,9 +243,11 @@ class Runner:
     # --- Steps
 
     async def _launch(self, stored: StoredRun, work: _Work) -> float:
+        """Create the run's job, unless an earlier attempt has, or the run must wait. Returns the pause."""
         run = stored.run
         if work.is_fresh or await (await self._jobs.of(stored)).observe() is None:
-            if late := progress.too_late(stored, self._clock.wall_s() - (self._clock.monotonic_s() - work.since_s)):
+            began_wall_s = self._clock.wall_s() - (self._clock.monotonic_s() - work.since_s)
+            if late := progress.too_late(stored, began_wall_s):
                 return await self._decide(stored, late)
             if why := await self._hold(run):
                 await self._change(run.workload, run.name, lambda now: replace(now, run=replace(now.run, message=why)))
@@ -250,7 +266,10 @@ class Runner:
         return POLL_MIN_S
 
     async def _create(self, stored: StoredRun, work: _Work) -> bool:
-        """Return False if the run was woken first, as by its cancellation."""
+        """Store the job's place, pull its image and create it.
+
+        Returns False if the run was woken first, as by its cancellation.
+        """
         job = await self._make_job(stored)
         run = stored.run
 
@@ -273,7 +292,9 @@ class Runner:
         return True
 
     async def _watch(self, stored: StoredRun, work: _Work) -> float:
-        parts = await (await self._jobs.of(stored)).observe()
+        """Observe the job, and store its progress or its verdict. Returns the pause."""
+        driver = await self._jobs.of(stored)
+        parts = await driver.observe()
         work.parts = parts
         run = stored.run
         now_s = self._clock.wall_s()
@@ -281,6 +302,7 @@ class Runner:
         return 0.0 if after and after.verdict else _pause_s(self._clock.monotonic_s() - work.since_s, POLL_MAX_S)
 
     async def _decide(self, stored: StoredRun, verdict: Verdict) -> float:
+        """Store the run's verdict, unless it has one. The next step follows at once, and stops the job."""
         run = stored.run
         await self._change(run.workload, run.name, lambda now: replace(now, verdict=now.verdict or verdict))
         return 0.0
@@ -288,7 +310,8 @@ class Runner:
     async def _close(self, stored: StoredRun, work: _Work) -> float:
         """Stop the job. A container on a node that is down keeps its claim on the volumes that are still there."""
         work.stopping_s = min(work.stopping_s, self._clock.monotonic_s())
-        left = [part for part in await (await self._jobs.of(stored)).stop() if part.may_run]
+        driver = await self._jobs.of(stored)
+        left = [part for part in await driver.stop() if part.may_run]
         run = stored.run
         waited_s = self._clock.monotonic_s() - work.stopping_s
 

@@ -21,7 +21,10 @@ from skep.specs.hidden_values import HiddenValues
 
 
 class Runs:
-    """`listeners` are called with the name of each workload whose runs have changed."""
+    """Starts, cancels, plans and lists the runs of workloads.
+
+    `listeners` are called with the name of each workload whose runs have changed.
+    """
 
     def __init__(
         self,
@@ -89,6 +92,7 @@ class Runs:
         await self._records.change(workload, lambda runs: history.rewound(runs, to_s))
 
     async def _add(self, spec: WorkloadSpec, make: Callable[[StoredRuns], StoredRun]) -> Run | None:
+        """Store the run that `make` builds from the stored ones, report it, and hand it to the runner."""
         names: list[str] = []
 
         def added(runs: StoredRuns) -> StoredRuns:
@@ -114,7 +118,7 @@ class Runs:
         return stored.run if stored else None
 
     async def plan(self, request: RunRequest) -> RunPlanView:
-        """What `start` would do for a user."""
+        """Describe what `start` would do for a user."""
         _, spec = await self._copies.workload(request.workload)
         runs = await self._records.get(spec.name)
         new = history.new_run(request, spec, runs, self._clock.wall_s())
@@ -123,6 +127,7 @@ class Runs:
         return replace(await self._copies.plan(new), refusal=refusal or sharing, needs_sharing=bool(sharing))
 
     async def _sharing_refusal(self, new: StoredRun) -> str:
+        """Return why the run must not start beside the services and runs that write its volumes, or ""."""
         new = replace(new, run=replace(new.run, cluster=self._copies.cluster_of(new.run.workload)))
         services = await self._copies.writers(new)
         return history.sharing_refusal(new, [*services, *history.earlier_writers(new, self._records.claims())])
@@ -142,7 +147,7 @@ class Runs:
     # --- Reading
 
     async def history(self, workload: str) -> RunHistory:
-        """This reads only the store. An unknown workload has no runs."""
+        """Return the workload's kept runs. This reads only the store. An unknown workload has no runs."""
         return (await self._records.get(workload)).history
 
     async def listed(self, workload: str) -> tuple[Run, ...]:

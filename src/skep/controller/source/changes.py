@@ -38,7 +38,7 @@ OBSTACLES = (*_PASSING, InvalidError, RefusedError, RejectedError)
 
 
 class _MissingImagesError(InvalidError):
-    """The images may still be pushed."""
+    """No registry provides some new images. They may still be pushed."""
 
 
 def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
@@ -55,7 +55,12 @@ def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """A stack that may be deployed, with the options of the source. `unsaved` files come with their new spec."""
+    """A stack that has passed the checks and may be deployed.
+
+    mark: the keyed hash of its files in the commit.
+    file: its request, with the options of the source.
+    unsaved: the files in its anonymous volumes, each with the new spec of its service.
+    """
 
     name: str
     mark: str
@@ -65,6 +70,7 @@ class Checked:
 
 
 def _refuse_losses(stacks: Sequence[Checked], plans: Sequence[PlanView]) -> None:
+    """Raise InvalidError if the plans would replace or remove containers that have unsaved files."""
     services = {service.name: service for plan in plans if plan.stack for service in plan.stack.services}
     way = "Only a deploy by hand does that; run `skep source sync` after it"
     faults = [
@@ -79,7 +85,7 @@ def _refuse_losses(stacks: Sequence[Checked], plans: Sequence[PlanView]) -> None
 
 @dataclass(frozen=True, slots=True)
 class StackChanges:
-    """Each method may raise the OBSTACLES."""
+    """Changes stacks on behalf of the source. Each method may raise the OBSTACLES."""
 
     commands: Commands
     dry_runs: DryRuns
@@ -106,6 +112,7 @@ class StackChanges:
         return checked
 
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> Checked:
+        """Check one stack's images, and prune its orphaned services only if that loses nothing."""
         survey = await self._survey(stack.spec, request)
         if missing := await self.requests.missing_images(survey):
             raise _MissingImagesError([replace(fault, file=stack.file) for fault in missing])
@@ -121,7 +128,7 @@ class StackChanges:
         return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
 
     async def deploy(self, stacks: Sequence[Checked], by: Caller, generations: Mapping[str, int]) -> list[str]:
-        """Returns the notes about data. A change by hand since `generations` wins."""
+        """Apply the stacks, and return the notes about data. A change by hand since `generations` wins."""
         options = ApplyOptions(
             marks={stack.name: stack.mark for stack in stacks},
             if_generations={str(Key(Kind.STACK, stack.name)): generations[stack.name] for stack in stacks},
@@ -134,7 +141,10 @@ class StackChanges:
     # --- Removals
 
     async def check_removal(self, name: str) -> None:
-        """A stack without services would leave all that a removal takes as orphans."""
+        """Raise InvalidError if removing the stack would lose anything.
+
+        A stack without services would leave all that a removal takes as orphans.
+        """
         empty = StackSpec(name)
         survey = await self._survey(empty, [empty])
         if losses := await self._losses(survey, survey.orphans()):
@@ -149,14 +159,20 @@ class StackChanges:
     # --- The cluster
 
     async def _survey(self, spec: StackSpec, request: Sequence[StackSpec]) -> StackSurvey:
-        """Without the cluster, the content of a stored deploy's secrets would wait only in this leader's memory."""
+        """Survey the stack. Raises UnavailableError if its cluster is unreachable.
+
+        Without the cluster, the content of a stored deploy's secrets would wait only in this leader's memory.
+        """
         survey = await self.requests.survey(spec, request)
         if survey.unreachable:
             raise UnavailableError(survey.unreachable)
         return survey
 
     async def _unsaved(self, survey: StackSurvey) -> list[tuple[UnsavedFiles, WorkloadSpec]]:
-        """As for a restart, only the files of services with a named volume count. Many images keep a cache there."""
+        """Return the files in anonymous volumes that a restart of their service would lose.
+
+        As for a restart, only the files of services with a named volume count. Many images keep a cache there.
+        """
         specs = {spec.name: spec for spec in survey.workloads if spec.name in survey.services}
         report = await self.mounts.look(survey.cluster.name, specs, wanted=lambda container, _: container.has_data)
         found = ((files, specs[files.service]) for files in report.files if files.container.has_data)

@@ -26,7 +26,7 @@ from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, StackState
 from skep.planner.source.reports import title
 
 SYNCS = "the deploys from git"
-"""The name of this work."""
+"""The name under which the supervisor reports errors of this work."""
 
 LOOK_S = 2.0
 """The interval of steps while a stack is being deployed."""
@@ -37,7 +37,7 @@ RETRY_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class SourceParts:
-    """`installed` returns the result of the last install."""
+    """The parts that the driver, the plans and the requests share. `installed` returns the last install's result."""
 
     options: SourceOptions
     git: ports.Source
@@ -49,18 +49,27 @@ class SourceParts:
     clock: ports.Clock
 
     async def awaits_install(self, record: SourceRecord) -> bool:
-        """The first install deploys the stacks itself, and any install may change the settings that they need."""
+        """Whether the source must wait for `skep install`.
+
+        The first install deploys the stacks itself, and any install may change the settings that they need.
+        """
         installed = await self.installed()
         return is_installing(installed, self.clock.wall_s()) or not (record.has_synced or installed.setup)
 
     async def hold_rebuilt_site(self) -> None:
-        """The source stays paused after the site has resumed, since the branch may be ahead of the restored data."""
+        """Pause the source while the site is paused after a rebuild.
+
+        The source stays paused after the site has resumed, since the branch may be ahead of the restored data.
+        """
         if self.site_pause.is_on:
             await self.records.pause(SourcePause(AUTHOR, "the site was rebuilt from its backups", self.clock.wall_s()))
 
 
 class SourceDriver:
-    """A commit has the contents of secrets, so it stays in memory, and each leader reads it anew."""
+    """Brings the stacks to the branch's newest commit, one `step` at a time.
+
+    A commit has the contents of secrets, so it stays in memory, and each leader reads it anew.
+    """
 
     def __init__(self, parts: SourceParts, supervisor: Supervisor) -> None:
         self._parts = parts
@@ -70,12 +79,15 @@ class SourceDriver:
         self._newest: Commit | CommitRefusedError | None = None
         self._outage = ""
         self._poll_s = -math.inf
+        """The monotonic time of the next poll."""
         self._retry_s = -math.inf
+        """The monotonic time from which blocked work is tried again."""
         self._served = -1
+        """The record's count of requests at the last poll. Another count asks for a new poll."""
         self.polled_at_s = 0.0
 
     async def step(self) -> float:
-        """Returns the wall time of the next step."""
+        """Poll if due, observe the stacks, store their work, and start it. Returns the wall time of the next step."""
         await self._parts.hold_rebuilt_site()
         record = await self._records.get()
         is_due = record.requests != self._served or self._clock.monotonic_s() >= self._poll_s
@@ -96,6 +108,7 @@ class SourceDriver:
     # --- Observing
 
     async def _poll(self, record: SourceRecord) -> None:
+        """Read the newest commit into memory, if the branch has moved or a user has asked for a sync."""
         git = self._parts.git
         options = self._parts.options
         wait_s = options.interval_s
@@ -110,9 +123,13 @@ class SourceDriver:
         except CommitRefusedError as error:
             self._newest = error
         except (UnavailableError, NotFoundError) as error:
-            wait_s, outage = min(wait_s, RETRY_S), shortened(str(error), DETAIL_MAX)
-        self._outage, self._served, self._poll_s = outage, record.requests, self._clock.monotonic_s() + wait_s
-        self.polled_at_s = self.polled_at_s if outage else self._clock.wall_s()
+            wait_s = min(wait_s, RETRY_S)
+            outage = shortened(str(error), DETAIL_MAX)
+        self._outage = outage
+        self._served = record.requests
+        self._poll_s = self._clock.monotonic_s() + wait_s
+        if not outage:
+            self.polled_at_s = self._clock.wall_s()
 
     async def _follow(self, syncs: Syncs) -> tuple[Syncs, StackStates]:
         """Find the results of earlier work, and confirm its successes."""
@@ -126,7 +143,7 @@ class SourceDriver:
         return syncs, states
 
     async def _store(self, syncs: Syncs, states: StackStates, is_active: bool) -> SourceRecord:
-        """Add the work of the newest commit, unless a request has come since its poll."""
+        """Store the syncs. Add the work of the newest commit, unless a request has come since its poll."""
         setup = (await self._parts.installed()).setup
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
@@ -137,6 +154,7 @@ class SourceDriver:
         return await self._records.change(caught_up)
 
     def _with_poll(self, record: SourceRecord, states: StackStates, setup: Mapping[str, str]) -> SourceRecord:
+        """Add the last poll's result to the record: an outage, a refused commit, or a commit's work."""
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
         record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
         if isinstance(self._newest, Commit):
@@ -146,7 +164,10 @@ class SourceDriver:
     # --- Acting
 
     async def _start_due(self, record: SourceRecord, commit: Commit, states: StackStates) -> None:
-        """Even a bug in the work for one stack holds back no other."""
+        """Start the deploys and removals whose turn has come.
+
+        Even a bug in the work for one stack holds back no other.
+        """
         syncs = record.stacks
         now_s = self._clock.monotonic_s()
         requests = progress.next_requests(syncs, states, [stack.spec for stack in commit.stacks.values()])
@@ -155,10 +176,12 @@ class SourceDriver:
         failing = {*self._supervisor.failing(SYNCS)} - {""}
         for subject in failing - {names[0] for names in work}:
             self._supervisor.forget(SYNCS, subject)
-        if retries := now_s >= self._retry_s:
+        is_retry_due = now_s >= self._retry_s
+        if is_retry_due:
             self._retry_s = now_s + RETRY_S
         for names, start in work.items():
-            if retries or not (syncs[names[0]].detail or names[0] in failing):
+            was_blocked = syncs[names[0]].detail or names[0] in failing
+            if is_retry_due or not was_blocked:
                 with self._supervisor.guard(SYNCS, names[0]):
                     await start(_caller(syncs[names[0]].commit))
 
@@ -188,6 +211,8 @@ class SourceDriver:
         await self._note((name,), blocked)
 
     async def _note(self, names: tuple[str, ...], blocked: Blocked | None) -> None:
+        """Store the result of an attempt for these stacks. `blocked` is None if their request was accepted."""
+
         def noted(record: SourceRecord) -> SourceRecord:
             tried = {name: progress.attempted(record.stacks[name], blocked, self._clock.wall_s()) for name in names}
             return replace(record, stacks={**record.stacks, **tried})
@@ -196,5 +221,8 @@ class SourceDriver:
 
 
 def _caller(commit: CommitInfo) -> Caller:
-    """Anyone who can push chooses the author, so it must not pass for the name of a certificate."""
+    """Name the commit's author as the caller of a command.
+
+    Anyone who can push chooses the author, so it must not pass for the name of a certificate.
+    """
     return Caller(f"{commit.author} (git)", title(commit))

@@ -23,7 +23,7 @@ _DIGITS = 16
 
 
 def version_of(spec: bytes) -> str:
-    """Identifies a stack's stored contents. Empty for a damaged text."""
+    """Return a short hash that identifies a stack's stored contents. Empty for a damaged text."""
     with suppress(ValueError):
         return contents_hash(spec)[:_DIGITS]
     return ""
@@ -31,14 +31,18 @@ def version_of(spec: bytes) -> str:
 
 @dataclass(frozen=True, slots=True)
 class StackObserver:
-    """Calls neither an engine nor a URL for a stack whose delivery is confirmed."""
+    """Finds out which files each stack runs, and whether their deploy has succeeded.
+
+    It calls neither an engine nor a URL for a stack whose delivery is confirmed: that deploy is known to have
+    succeeded.
+    """
 
     deliveries: Deliveries
     status: Status
     urls: Urls
 
     async def observe(self, awaited: Collection[str] = ()) -> StackStates:
-        """The `awaited` stacks are reconciled first."""
+        """Return the state of every stack, by name. The `awaited` stacks are reconciled first."""
         await self.deliveries.observations.refresh(*(Key(Kind.STACK, name) for name in awaited))
         documents = await self.deliveries.catalog.list(Kind.STACK)
         views = await self.status.views_of(documents)
@@ -49,12 +53,13 @@ class StackObserver:
             holds = (found.message for found in view.conditions if found.type is ConditionType.WAITING)
             return StackState(document.uid, failure="; ".join((*holds, *view.doing)))
         delivery = self.deliveries.view(document)
-        standing = _with_rollout(_from_history(document, delivery), document, view)
-        if standing.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
-            return replace(standing, silent_urls=await self._silent_urls(view))
-        return standing
+        state = _with_rollout(_from_history(document, delivery), document, view)
+        if state.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
+            return replace(state, silent_urls=await self._silent_urls(view))
+        return state
 
     async def _silent_urls(self, view: KeyView) -> str:
+        """Probe the stack's URLs, and list those that are not yet confirmed to answer."""
         urls = await self.urls.probe(
             {row.id for row in view.members if row.wanted and row.life != ServiceState.ORPHANED}
         )
@@ -66,29 +71,34 @@ class StackObserver:
 
 
 def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> StackState:
-    """A retry repeats the present contents, so the revision that has brought them tells who chose them."""
+    """Derive from a stack's revisions who chose its present contents, and whether skep has undone a delivery.
+
+    A retry repeats the present contents, so the revision that has brought them tells who chose them.
+    """
     history = since_deletion(document)
     versions = [version_of(revision.spec) for revision in history]
     delivered = document.delivery.contents[:_DIGITS] if document.delivery else ""
-    standing = StackState(document.uid, document.generation, delivery, versions, delivered)
+    state = StackState(document.uid, document.generation, delivery, versions, delivered)
     if not history:
-        return standing
+        return state
+    # The history is newest first. This is the oldest of the revisions in a row that have the present contents.
     index = len([*takewhile(lambda version: version == versions[0], versions)]) - 1
     if not history[index].automatic:
-        standing = replace(standing, changed_in=history[index].generation)
+        state = replace(state, changed_in=history[index].generation)
     if versions[0] == delivered:  # a rollback may have changed only the images
         index = 0
     is_undone = history[index].automatic and versions[index + 1 : index + 2] == [delivered]
-    return replace(standing, undone=history[index].why) if is_undone else standing
+    return replace(state, undone=history[index].why) if is_undone else state
 
 
-def _with_rollout(standing: StackState, document: SpecDocument, view: KeyView) -> StackState:
+def _with_rollout(state: StackState, document: SpecDocument, view: KeyView) -> StackState:
+    """Add the result of the stack's rollout, from its status view."""
     conditions = view.conditions if view.observed_generation >= view.generation else ()
     reasons = {condition.reason for condition in conditions}
     failures = [found.message for found in conditions if found.type is ConditionType.PROGRESSING and not found.status]
     failures += (f"service {name} has exited with an error" for name in current_deploy(document).failed_later)
     return replace(
-        standing,
+        state,
         reasons=reasons,
         failure=next(iter(failures), ""),
         is_rolled_out=view.converged and not view.unproven_s,

@@ -21,7 +21,7 @@ _WAITS = {
 
 
 async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
-    """Raises the errors of `ports.Source`."""
+    """Read the branch, and plan a sync of each stack. Raises the errors of `ports.Source`."""
     commit = await parts.git.read(branch)
     prune = parts.options.prune
     now_s = parts.clock.wall_s()
@@ -34,9 +34,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     plans = []
     for name, sync in syncs.items():
         if name in needs:
-            plan = await _deploy(
-                parts.changes, commit.stacks[name], [commit.stacks[other] for other in sorted(needs[name] - {name})]
-            )
+            makers = [commit.stacks[other] for other in sorted(needs[name] - {name})]
+            plan = await _deploy(parts.changes, commit.stacks[name], makers)
             warnings = (f"warning: {warning}" for warning in commit.stacks[name].warnings)
             plans.append(replace(plan, notes=(*_history_notes(before.get(name), sync), *plan.notes, *warnings)))
         elif sync.state is SyncState.REMOVING:
@@ -46,17 +45,22 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
     plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
     notes = [*_rename_notes(syncs, states)]
-    notes += ["the source is paused: nothing changes until `skep source resume`"] if record.paused else []
+    if record.paused:
+        notes.append("the source is paused: nothing changes until `skep source resume`")
     return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after.held), after.needs_install, tuple(notes))
 
 
 async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:
-    """The makers of its networks join the request only if it fails alone, so that their faults do not become its."""
+    """Plan the deploy of one stack. `makers` are the stacks that create its networks.
+
+    They join the request only if it fails alone, so that their faults do not become its.
+    """
     alone = await _first_of(changes, [stack])
     return await _first_of(changes, [stack, *makers]) if alone.faults and makers else alone
 
 
 async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> SourceStackPlan:
+    """Check and plan a request, and return the plan of its first stack."""
     name = request[0].spec.name
     try:
         checked = await changes.check(request)
@@ -76,10 +80,12 @@ async def _removal(changes: StackChanges, name: str) -> SourceStackPlan:
 
 
 def _kept_for(heirs: Sequence[str], plan: SourceStackPlan) -> SourceStackPlan:
+    """Replace the plan of a removal if it must wait for `heirs`: failing stacks that may take this one's place."""
     return SourceStackPlan(plan.name, SyncAction.KEEP, notes=(heirs_text(heirs),)) if heirs else plan
 
 
 def _untouched(commit: Commit, name: str, sync: StackSync) -> SourceStackPlan:
+    """Return the plan of a stack that the sync neither deploys nor removes."""
     if name in commit.unreadable:
         return SourceStackPlan(name, SyncAction.FAIL, faults=tuple(map(str, commit.unreadable[name])))
     if sync.state is SyncState.SYNCED:

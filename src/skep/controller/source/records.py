@@ -14,7 +14,10 @@ _NEW = SourceRecord()
 
 
 class SourceRecords:
-    """An unreadable record raises RefusedError, and so stops the source: it may have been paused."""
+    """Reads and writes the source's one document.
+
+    An unreadable record raises RefusedError, and so stops the source: it may have been paused.
+    """
 
     def __init__(self, site: str, store: LeaderStore, event_log: EventLog) -> None:
         self.site = site
@@ -30,6 +33,7 @@ class SourceRecords:
         return await self._documents.get(self.site) or _NEW
 
     async def change(self, change: Callable[[SourceRecord], SourceRecord]) -> SourceRecord:
+        """Store a change, and record an event for each step that it shows. Returns the new record."""
         before, after = await self._documents.update(self.site, _NEW, change)
         for event in events(before, after):
             await self.announce(event.reason, event.message)

@@ -16,7 +16,7 @@ from skep.store.documents import SpecDocument
 
 
 class Source:
-    """A follower can answer `view` and `commit_of`."""
+    """Shows, plans, syncs, pauses and resumes the source. A follower can answer `view` and `commit_of`."""
 
     def __init__(self, parts: SourceParts, driver: SourceDriver) -> None:
         self._parts = parts
@@ -59,11 +59,11 @@ class Source:
         return ""
 
     async def plan(self, branch: str = "") -> SourcePlanView:
-        """Raises the errors of `ports.Source`."""
+        """Plan a sync of `branch`, or of the configured one. Raises the errors of `ports.Source`."""
         return await plan_sync(self._parts, branch or self._parts.options.branch)
 
     async def sync(self, by: Caller) -> SourceView:
-        """Read the branch now, and try all that has failed again."""
+        """Have the driver read the branch now, and try all that has failed again."""
 
         def requested(record: SourceRecord) -> SourceRecord:
             if record.paused:
@@ -79,7 +79,7 @@ class Source:
         return await self.view()
 
     async def resume(self, by: Caller) -> SourceView:
-        """Read the branch now. A failed commit stays failed."""
+        """End the pause, and have the driver read the branch now. A failed commit stays failed."""
         if self._parts.site_pause.is_on:
             raise RefusedError(
                 "the site is paused after `skep install --restore`. If the old site is gone for good, run "
