@@ -48,6 +48,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
 
 
 def _path(workload: WorkloadSpec) -> str:
+    """Return the service's path in the stack file, for a fault."""
     return f"services.{origin_of(workload).service}"
 
 
@@ -56,6 +57,7 @@ def _object_path(survey: StackSurvey, kind: str, name: str) -> str:
 
 
 def _neighbour_workloads(survey: StackSurvey) -> Iterator[WorkloadSpec]:
+    """Yield the workloads of the request's other specs for this cluster."""
     for spec in survey.neighbours:
         if isinstance(spec, StackSpec):
             yield from workloads_of(spec, survey.cluster.name)
@@ -77,6 +79,7 @@ def _other_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
 
 
 def _name_faults(survey: StackSurvey, adopt: bool) -> Iterator[Fault]:
+    """Find the services whose names are taken: by another spec, another workload, or an unmanaged service."""
     requested = {one.name for one in _neighbour_workloads(survey)}
     unmanaged = []
     pruned = survey.pruned()
@@ -91,7 +94,7 @@ def _name_faults(survey: StackSurvey, adopt: bool) -> Iterator[Fault]:
             continue
         elif twin != name and survey.cluster.kind is ClusterKind.SWARM:
             yield Fault(f"{name} conflicts with {twin}, because a Swarm ignores case in names", _path(workload))
-        elif why := _workload_conflict(survey, name, adopt) or (live and _service_conflict(survey, workload, live)):
+        elif why := _workload_conflict(survey, name, adopt) or _service_conflict(survey, workload, live):
             yield Fault(why, _path(workload))
         elif live and not adopt and name not in survey.local and live.labels.get(CONTROLLER_LABEL) != survey.controller:
             unmanaged.append(name)
@@ -103,8 +106,11 @@ def _name_faults(survey: StackSurvey, adopt: bool) -> Iterator[Fault]:
 
 
 def _workload_conflict(survey: StackSurvey, name: str, adopt: bool) -> str:
+    """Return why another stack or a stored workload keeps the stack from using this name, or ""."""
     stored = survey.stored.get(name)
-    if stack := stored.owner.stack if stored and stored.owner and not stored.removed else survey.reserved.get(name):
+    owner = stored.owner if stored and not stored.removed else None
+    stack = owner.stack if owner else survey.reserved.get(name)
+    if stack:
         return f"{name} is a service of stack {stack}. Rename the service"
     if stored is None or stored.removed:
         return ""
@@ -113,8 +119,9 @@ def _workload_conflict(survey: StackSurvey, name: str, adopt: bool) -> str:
     return "" if adopt else f"workload {name} already exists. Delete it, or use --adopt to move it into the stack"
 
 
-def _service_conflict(survey: StackSurvey, workload: WorkloadSpec, live: Service) -> str:
-    if live.name in survey.local:
+def _service_conflict(survey: StackSurvey, workload: WorkloadSpec, live: Service | None) -> str:
+    """Return why the stack cannot take over the live service of this name, or ""."""
+    if live is None or live.name in survey.local:
         return ""
     if (stack := live.labels.get(NAMESPACE_LABEL, survey.spec.name)) != survey.spec.name:
         return f"{live.name} is a service of stack {stack}. Rename the service"
@@ -127,6 +134,7 @@ def _service_conflict(survey: StackSurvey, workload: WorkloadSpec, live: Service
 
 
 def _external_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Find the networks, configs and secrets that services use, but that neither exist nor are in the request."""
     if survey.unreachable:
         return
     stacks = [spec for spec in (survey.spec, *survey.neighbours) if isinstance(spec, StackSpec)]
@@ -141,6 +149,7 @@ def _external_faults(survey: StackSurvey) -> Iterator[Fault]:
 
 
 def _unusable(survey: StackSurvey, ref: ObjectRef) -> str:
+    """Return why services cannot use this external network, config or secret, or ""."""
     kind, name = ref
     alike = [one for one in survey.inventory.objects.values() if one.kind == kind]
     found = survey.inventory.objects.get(ref)
@@ -150,13 +159,16 @@ def _unusable(survey: StackSurvey, ref: ObjectRef) -> str:
     if name in BUILTIN_NETWORKS:  # Docker does not look these up
         return ""
     create = f"`docker network create {'--driver overlay ' if survey.manager else ''}{name}`"
-    if (found := found or next((one for one in alike if one.id == name), None)) is None:
+    if found is None:  # a stack file may also name a network by its ID
+        found = next((network for network in alike if network.id == name), None)
+    if found is None:
         return f"{missing} {create}"
     is_local = survey.manager and found.spec.get("Scope") == "local"
     return "is local to one node. Services on a Swarm need an overlay network" if is_local else ""
 
 
 def _object_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Find the stack's networks that belong to someone else, and its configs and secrets that have no content."""
     for body in survey.spec.contents.networks:
         found = survey.inventory.objects.get(("network", str(body["Name"])))
         if found and not survey.inventory.owns(found):
@@ -171,6 +183,7 @@ def _object_faults(survey: StackSurvey) -> Iterator[Fault]:
 
 
 def _swarm_object_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Find the networks, configs and secrets that a Swarm would reject."""
     for body in survey.spec.contents.networks:
         name = str(body["Name"])
         driver = str(body.get("Driver"))
@@ -243,7 +256,10 @@ def _port_faults(survey: StackSurvey) -> Iterator[Fault]:
 
 
 def _port_swap_faults(survey: StackSurvey) -> Iterator[Fault]:
-    """A Swarm rejects an update while another service has the port, so services can block each other forever."""
+    """Find services that would wait for each other's ports in a cycle.
+
+    A Swarm rejects an update while another service has the port, so services can block each other forever.
+    """
     services = survey.spec.contents.services
     running = {one.name: survey.services.get(str(one.body["Name"])) for one in services}
     held = {name: _published(live.spec) for name, live in running.items() if live}

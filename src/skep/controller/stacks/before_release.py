@@ -1,5 +1,7 @@
 """Backs a stack up before a deploy that changes an image. `planner/stacks/before_release.py` has the rules.
 
+A *set* is one backup of a whole stack, and a *transfer* is the work that takes it.
+
 The deploy stores that a set is due, and then the set. The transfer's ID begins with the revision's, so a crash in
 between finds the same transfer again.
 """
@@ -27,7 +29,7 @@ _BACKING_UP = "backing up before the release"
 
 @dataclass(frozen=True, slots=True)
 class ReleaseBackups:
-    """`gate` is a gate of the stacks' reconciler. `volumes` are the transfers of single volumes."""
+    """Holds a deploy until the stack's data is backed up. `volumes` are the transfers of single volumes."""
 
     requests: StackRequests
     policies: Policies
@@ -38,6 +40,7 @@ class ReleaseBackups:
     """By stack, the last deploy that needed no set. A later gate may hold it, and registries limit their lookups."""
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
+        """Implements `reconciler.Gate`: decide whether the deploy needs a set, and stay closed until it has one."""
         deploy = current_deploy(document)
         policy = policy_of(document)
         if deploy.set_id or self._passed.get(document.key.name) == release_id(document.history[0]):
@@ -58,13 +61,17 @@ class ReleaseBackups:
         await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
 
     async def _cancel_outdated(self, document: SpecDocument) -> None:
-        """The backup for a deploy that was replaced would save the data in the middle of this one."""
+        """Cancel the backup that an earlier deploy has started, if it still runs.
+
+        The backup for a deploy that was replaced would save the data in the middle of this one.
+        """
         if (active := self.transfers.records.of(document.key.name).active) and active.release:
             with suppress(NotFoundError, RefusedError):  # it has just ended
                 why = f"generation {document.generation} needs no backup"
                 await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
 
     async def _back_up(self, document: SpecDocument) -> Gated:
+        """Start or follow the deploy's backup. After its success, store the set and open the gate."""
         record = self.transfers.records.of(document.key.name)
         revision = document.history[0]
         if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
@@ -80,29 +87,32 @@ class ReleaseBackups:
     async def _start(self, document: SpecDocument) -> Gated:
         stack = document.key.name
         generation = document.generation
-        if rival := await self._rival(stack):
-            return Gated(rival)
+        if waiting := await self._wait_for_other(stack):
+            return Gated(waiting)
         who = document.history[0].who
         why = f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
+        request = replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
         try:
-            await self.transfers.start(
-                replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
-            )
+            await self.transfers.start(request)
         except (NotFoundError, RefusedError) as error:
-            return Gated(rival) if (rival := await self._rival(stack)) else _held(document, str(error))
+            waiting = await self._wait_for_other(stack)  # another transfer may have begun meanwhile
+            return Gated(waiting) if waiting else _held(document, str(error))
         return Gated(_BACKING_UP)
 
-    async def _rival(self, stack: str) -> str:
+    async def _wait_for_other(self, stack: str) -> str:
         """Describe the wait for another transfer of the stack's data, if there is one."""
         if active := self.transfers.records.of(stack).active:
             return f"{_BACKING_UP}: waiting for the stack's running {active.kind}"
         covered = (await self.policies.stacks()).get(stack)
-        holder = covered and self.volumes.holder(covered.cluster, [member.volume for member in covered.members], stack)
+        if not covered:
+            return ""
+        holder = self.volumes.holder(covered.cluster, [member.volume for member in covered.members], stack)
         return f"{_BACKING_UP}: waiting for a running {holder.kind} of its volumes" if holder else ""
 
 
 def _held(document: SpecDocument, cause: str) -> Gated:
+    """Close the gate with a failure, which holds the deploy until a user acts."""
     cause = "; ".join(cause.splitlines()).rstrip(".")
     retry = f"To try again, run `skep stack retry {document.key.name}`"
     return Gated(failure=f"the deploy is held, because the backup before it failed: {cause}. {retry}. {WAY_PAST}")

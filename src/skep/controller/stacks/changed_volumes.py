@@ -16,7 +16,10 @@ from skep.store.documents import readable
 
 @dataclass(frozen=True, slots=True)
 class ChangedVolumes:
-    """`originals` has a keyed hash of each one's earlier settings. It is stored, since nodes may be out of reach."""
+    """The existing volumes whose driver or options differ from the stack file. Docker never changes those.
+
+    `originals` has a keyed hash of each one's earlier settings. It is stored, since nodes may be out of reach.
+    """
 
     plans: tuple[ObjectPlanView, ...] = ()
     originals: Pairs = ()
@@ -35,7 +38,10 @@ def earlier_settings(history: Sequence[Revision], running: Iterable[Service]) ->
 async def changed_volumes(
     driver: ObjectDriver, secrets: Secrets, contents: StackContents, earlier: dict[str, Settings], originals: Pairs
 ) -> ChangedVolumes:
-    """All nodes are asked only if a volume's settings have changed. A stack of ordinary volumes causes no call."""
+    """Compare the volumes in a stack's `contents` with those on the nodes.
+
+    All nodes are asked only if a volume's settings have changed. A stack of ordinary volumes causes no call.
+    """
 
     def digest(settings: Settings) -> str:
         return secrets.keyed_hash(repr((settings.driver, settings.options)))

@@ -73,13 +73,15 @@ class StackClusters:
             if why := unplaced(cluster, await self._clusters.names()):
                 raise NotReadyError(why)
             labelled = await self._labelled(document.key.name, cluster)
-            if not current_deploy(document).succeeded and await has_newer_service(self._catalog, document, labelled):
+            is_deploying = not current_deploy(document).succeeded
+            # A service that is newer than the store shows that the store was restored from a backup.
+            if is_deploying and await has_newer_service(self._catalog, document, labelled):
                 return ClusterFacts(backup_hold(document.key), is_outrun=True)
             if has_run and not (is_left_alone or surviving(document, labelled)):
                 return ClusterFacts(UNDECIDED)
-            ensured, volumes = Ensured(), ChangedVolumes(originals=record.volume_originals)
+            ensured = Ensured()
+            volumes = ChangedVolumes(originals=record.volume_originals)
             if not is_left_alone:
-                is_deploying = not current_deploy(document).succeeded
                 ensured = await self.objects.ensure(stack_of(document.spec), cluster, is_deploying=is_deploying)
                 volumes = await self._changed_volumes(document, cluster, record)
             unmanaged = await self._unmanaged(document, labelled)
@@ -110,20 +112,22 @@ class StackClusters:
 
         try:
             listing = await round.once(("stacks", cluster), read)
-            stack = document.key.name
         except (NotReadyError, UnavailableError):
             return False
+        stack = document.key.name
         unmanaged = await self._unmanaged(document, listing.services.get(stack, ()))
         is_same = facts == ClusterFacts(unmanaged=tuple(sorted(service.name for service in unmanaged)))
         return is_same and listing.is_in_order(stack, contents_of(document.history))
 
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
+        """List the services that have the stack's label, whoever created them."""
         return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
 
     async def has_service(self, cluster: str, name: str) -> bool:
         return any(service.name == name for service in await self._services(cluster, {"name": [name]}))
 
     async def _services(self, cluster: str, filters: dict[str, list[str]]) -> list[Service]:
+        """List a Swarm's services. Other kinds of clusters have none."""
         if self._static.has(cluster) and (await self._static.snapshot(cluster)).kind in CONTAINERS:
             return []
         try:
@@ -201,6 +205,7 @@ async def remove_all_objects(store: Store, static: StaticClusters, engines: Engi
 
 
 async def _remove_when_released(driver: ObjectDriver, found: ClusterObject, clock: Clock) -> None:
+    """Remove an object, and keep trying for RELEASE_S while containers use it."""
     for _ in range(RELEASE_S):
         with suppress(ConflictError):
             await driver.remove(found)

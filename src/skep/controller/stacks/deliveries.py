@@ -1,4 +1,7 @@
-"""Keeps the mark of the content that an installation's folder last sent for each stack."""
+"""Remembers which files an installation's folder last sent for each stack.
+
+That is the stack's *delivery*. Its *mark* is the sender's keyed hash of the rendered files.
+"""
 
 import hashlib
 import json
@@ -19,16 +22,20 @@ from skep.store.documents import SpecDocument
 
 @while_kept
 def contents_hash(text: bytes) -> str:
-    """Identifies a stored stack, apart from the options of its deploy."""
+    """Return a hash that identifies a stored stack, apart from the options of its deploy."""
     stack = json.loads(text)
     parts = [stack.get(part) for part in ("Services", "Networks", "Configs", "Secrets")]
-    parts += [stack["Backup"]] if "Backup" in stack else []  # the stored hashes of other stacks stay valid
+    if "Backup" in stack:  # added only if present, so that the stored hashes of other stacks stay valid
+        parts.append(stack["Backup"])
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
 class Deliveries:
-    """An apply stores a mark together with its spec. The sender confirms it after its wait."""
+    """Shows and confirms the deliveries of stacks.
+
+    An apply stores a mark together with its spec. The sender confirms it after its wait.
+    """
 
     catalog: SpecCatalog
     observations: Observations
@@ -40,9 +47,10 @@ class Deliveries:
 
     def view(self, document: SpecDocument) -> DeliveryView | None:
         view = _view(document)
-        return view and replace(view, restored=self._awaits_files(document))
+        return replace(view, restored=self._awaits_files(document)) if view else None
 
     def _awaits_files(self, document: SpecDocument) -> bool:
+        """Whether the store has gone back in time, so that services or retention wait for the current files."""
         spec = stack_of(document.spec)
         seen = (self.observations.seen(workload_key(spec.name, service.name)) for service in spec.contents.services)
         return self.restored_keeps.awaits(spec) or any(workload and workload.differs_from_backup for workload in seen)

@@ -31,7 +31,10 @@ class EngineObjects:
         return [*await self._engine.cluster_objects("network"), *data]
 
     async def users(self) -> Mapping[ObjectRef, Collection[str]]:
-        """A workload's containers are reported by the workload's name, like a service's tasks."""
+        """Return the users of each object.
+
+        A workload's containers are reported by the workload's name, like a service's tasks.
+        """
         containers = await self._engine.containers({})
         owners = {one.name: one.labels.get(WORKLOAD_LABEL, one.name) for one in containers}
         users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
@@ -66,10 +69,13 @@ class EngineObjects:
             await self._volumes.create(volume_name(kind, str(body["Name"])), labels, content or b"")
 
     async def set_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
-        """Docker cannot change the labels of a volume. Plans report the difference."""
+        """Do nothing: Docker cannot change the labels of a volume. Plans report the difference."""
 
     async def remove(self, found: ClusterObject) -> None:
-        """Also removes the volumes of the stack's interrupted deploys, which `objects` does not list."""
+        """Remove a network, config or secret.
+
+        Also removes the volumes of the stack's interrupted deploys, which `objects` does not list.
+        """
         for volume in await self._volumes.list():
             if not volume.complete and volume.labels.get(NAMESPACE_LABEL) == self._stack:
                 await self._volumes.remove(volume.name)

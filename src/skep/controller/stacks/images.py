@@ -24,7 +24,10 @@ CHECK_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class StackImages:
-    """`failed` holds the message of each failed lookup, by workload. Each request needs its own instance."""
+    """Asks the registries about a stack's images, for the plan and the checks of one request.
+
+    `failed` holds the message of each failed lookup, by workload. Each request needs its own instance.
+    """
 
     observations: Observations
     client_logins: ClientLogins
@@ -44,13 +47,16 @@ class StackImages:
                 login=self._login(survey, spec),
                 reuse=self.options.cached_images,
             )
+        elif survey.unreachable:
+            image = PinnedImage("")
         else:
-            record = None if survey.unreachable else await self.observations.reconciler(Kind.WORKLOAD).look_up(spec)
-            image = PinnedImage(record.image, unresolved=record.unresolved) if record else PinnedImage("")
+            record = await self.observations.reconciler(Kind.WORKLOAD).look_up(spec)
+            image = PinnedImage(record.image, unresolved=record.unresolved)
         self._note(spec, image.unresolved)
         return image
 
     def _login(self, survey: StackSurvey, spec: WorkloadSpec) -> str | None:
+        """Return the image's registry login: from this request if it has logins, otherwise from the last deploy."""
         sent: Mapping[str, str] | None = self.options.logins.get(survey.spec.name)
         return self.client_logins.of(spec) if sent is None else sent.get(image_of(origin_of(spec).body))
 
@@ -76,6 +82,7 @@ class StackImages:
         return tuple(filter(None, await asyncio.gather(*map(self._moved_tag, deployed))))
 
     async def _moved_tag(self, spec: WorkloadSpec) -> str:
+        """Return the reason to deploy this service again for its image, or ""."""
         service = origin_of(spec).service
         before = await self.observations.record(spec.key)
         try:
@@ -102,10 +109,12 @@ class StackImages:
         return await _faults(survey, self._absence)
 
     async def _absence(self, survey: StackSurvey, spec: WorkloadSpec) -> str:
+        """Return the error of the image's lookup, unless a copy on the cluster can stand in for it."""
         found = (await self.choose(survey, spec, resolve=False)).unresolved
         return found.message if found and (found.needs_registry or not found.is_held) else ""
 
     async def _fault(self, survey: StackSurvey, spec: WorkloadSpec) -> str:
+        """Return why the service's tag must not be deployed, or "". Only services that run a digest are checked."""
         live = survey.services.get(spec.name)
         running = image_of(live.spec) if live else (await self.observations.record(spec.key)).image
         if "@" not in running or repository(running) != repository(spec.image):

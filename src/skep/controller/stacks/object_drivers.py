@@ -28,7 +28,10 @@ async def _no_engine(cluster: str, node: Node) -> None:
 
 
 class ObjectDrivers:
-    """Provides the driver for each kind of cluster."""
+    """Provides the driver that manages networks, configs and secrets on each kind of cluster.
+
+    `engine_of` finds the engine of a cluster's node, if it has an endpoint.
+    """
 
     def __init__(
         self,
@@ -36,18 +39,18 @@ class ObjectDrivers:
         static: StaticClusters,
         engine_of: Callable[[str, Node], Awaitable[Engine | None]] = _no_engine,
     ) -> None:
-        """`engine_of` finds the engine of a cluster's node, if it has an endpoint."""
         self._clusters = clusters
         self._static = static
         self._engine_of = engine_of
 
     async def of(self, cluster: str, stack: str) -> ObjectDriver:
-        """Raises NotReadyError if the cluster is unreachable or not formed yet."""
-        sight = await self._static.snapshot(cluster) if self._static.has(cluster) else None
-        if sight is None or sight.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
+        """Return the driver for a stack. Raises NotReadyError if the cluster is unreachable or not formed yet."""
+        snapshot = await self._static.snapshot(cluster) if self._static.has(cluster) else None
+        if snapshot is None or snapshot.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
             return SwarmObjects(await self._clusters.manager(cluster), partial(self._engine_of, cluster))
-        engine = sight.engines[0]
-        if (refusal := stack_refusal(sight.engines)) or not engine.answers:
+        engine = snapshot.engines[0]
+        refusal = stack_refusal(snapshot.engines)
+        if refusal or not engine.answers:
             raise NotReadyError(f"cluster {cluster}: {refusal or engine.error}")
         return EngineObjects(self._static.engine(cluster, engine.source), stack)
 
@@ -64,12 +67,18 @@ class SwarmObjects:
         self._engine_of = engine_of
 
     async def objects(self) -> Sequence[ClusterObject]:
-        """The manager's local networks come first, so that a Swarm network with the same name overrides them."""
+        """List all networks, configs and secrets.
+
+        The manager's local networks come first, so that a Swarm network with the same name overrides them.
+        """
         found = [one for kind in get_args(ObjectKind) for one in await self._manager.cluster_objects(kind)]
         return sorted(found, key=lambda one: one.spec.get("Scope") != "local")
 
     async def users(self) -> Mapping[ObjectRef, Collection[str]]:
-        """A previous spec counts for configs and secrets, whose content would be lost, but not for networks."""
+        """Return the services that use each object.
+
+        A previous spec counts for configs and secrets, whose content would be lost, but not for networks.
+        """
         networks = {one.id: one.name for one in await self._manager.cluster_objects("network")}
         users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
         for service in await self._manager.services():
@@ -83,14 +92,19 @@ class SwarmObjects:
         return await self._manager.containers({})
 
     async def volumes(self, *, all_nodes: bool) -> tuple[Mapping[str, Sequence[Volume]], bool]:
-        """A manager lists only its own volumes, so each node's engine is asked."""
+        """Return the volumes by node, and whether every node is included.
+
+        A manager lists only its own volumes, so each node's engine is asked.
+        """
         own = (await self._manager.info()).node_id
         nodes = await self._manager.nodes()
 
         async def ask(node: Node) -> Sequence[Volume] | None:
+            if node.id != own and not all_nodes:
+                return None
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(NODE_S):
-                    engine = self._manager if node.id == own else await self._engine_of(node) if all_nodes else None
+                    engine = self._manager if node.id == own else await self._engine_of(node)
                     return await engine.volumes({}) if engine else None
             return None
 
@@ -99,7 +113,7 @@ class SwarmObjects:
         return by_node, len(by_node) == len(nodes)
 
     async def kept_volumes(self) -> Sequence[str]:
-        """A Swarm deletes a task's anonymous volumes with its container."""
+        """Return nothing: a Swarm deletes a task's anonymous volumes with its container."""
         return ()
 
     def network_body(self, body: JsonObject) -> JsonObject:

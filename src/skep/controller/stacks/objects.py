@@ -1,4 +1,7 @@
-"""Creates, rotates and removes the networks, configs and secrets of stacks.
+"""Creates, rotates and removes the networks, configs and secrets of stacks, which are called their *objects*.
+
+A config or secret cannot change, so new content becomes a new *version* under another name. An old version stays while
+a service uses it, or a kept revision needs it for a rollback.
 
 The content of configs and secrets is never stored. A deploy sends it to the cluster before it stores the spec. If the
 cluster is unreachable, the content waits in memory for the reconciler.
@@ -66,14 +69,21 @@ async def take_inventory(driver: ObjectDriver, stack: str, *, users: bool = True
 
 @dataclass(frozen=True, slots=True)
 class Ensured:
-    """The objects that are unusable, and the networks that keep other settings than the stack gives them."""
+    """The result of `StackObjects.ensure`.
+
+    `problems` are the unusable objects. `differing` are the networks that keep other settings than the stack gives
+    them.
+    """
 
     problems: tuple[ObjectProblem, ...] = ()
     differing: tuple[ObjectPlanView, ...] = ()
 
 
 class StackObjects:
-    """The objects of all stacks. Methods raise NotReadyError or UnavailableError if the cluster is unreachable."""
+    """Manages the objects of all stacks.
+
+    Methods raise NotReadyError or UnavailableError if the cluster is unreachable.
+    """
 
     def __init__(self, catalog: SpecCatalog, drivers: ObjectDrivers, secrets: Secrets, event_log: EventLog) -> None:
         self._catalog = catalog
@@ -81,14 +91,19 @@ class StackObjects:
         self._secrets = secrets
         self._event_log = event_log
         self._held: dict[Key, dict[ObjectRef, bytes]] = {}
+        """For each stack, the content of the configs and secrets that waits for an unreachable cluster."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def lock(self, cluster: str) -> asyncio.Lock:
-        """Blocks removals. A deploy holds it from choosing versions until a stored revision protects them."""
+        """Return the lock that keeps objects on the cluster from being removed.
+
+        A deploy holds it from choosing versions until a stored revision protects them.
+        """
         return self._locks.setdefault(cluster, asyncio.Lock())
 
     @asynccontextmanager
     async def driver(self, cluster: str, stack: str) -> AsyncIterator[ObjectDriver]:
+        """Provide the cluster's driver. After a failed call in the block, a manager is chosen anew."""
         try:
             yield await self._drivers.of(cluster, stack)
         except UnavailableError:
@@ -147,10 +162,12 @@ class StackObjects:
             if inventory is not None:
                 await self._discard(spec, cluster, inventory)
             raise
+        # Content of earlier deploys had to stay until now, in case the spec was not stored.
         needed = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)} if inventory is None else pending
         self._held[spec.key] = {ref: value for ref, value in self._held.get(spec.key, {}).items() if ref in needed}
 
     async def _discard(self, spec: StackSpec, cluster: str, before: Inventory) -> None:
+        """Remove the objects that a refused deploy has created since the inventory `before`. Only logs errors."""
         try:
             async with self.driver(cluster, spec.name) as driver:
                 now = await take_inventory(driver, spec.name, users=False)
@@ -179,16 +196,22 @@ class StackObjects:
         done = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)}
         for ref in (held.keys() & done) - {(problem.kind, problem.name) for problem in problems}:
             self._held.get(spec.key, {}).pop(ref, None)
-        problems += await self._missing_external(spec, cluster, inventory) if is_deploying else []
+        if is_deploying:
+            problems += await self._missing_external(spec, cluster, inventory)
         networks = (network_change(driver.network_body(body), inventory) for body in spec.contents.networks)
         return Ensured(tuple(problems), tuple(one for one in networks if one.change == "differs"))
 
     async def _missing_external(self, spec: StackSpec, cluster: str, inventory: Inventory) -> list[ObjectProblem]:
-        """Raises NotReadyError if another stack is about to create one, as happens within a single apply."""
+        """Return a problem for each external object that does not exist.
+
+        Raises NotReadyError if another stack is about to create one, as happens within a single apply.
+        """
         ids = {(one.kind, one.id) for one in inventory.objects.values()}
         built_in = {("network", name) for name in BUILTIN_NETWORKS}
         missing = sorted(external(spec.contents) - inventory.objects.keys() - ids - built_in)
-        for other in await self._catalog.list(Kind.STACK) if missing else ():
+        if not missing:
+            return []
+        for other in await self._catalog.list(Kind.STACK):
             maker = None if other.removed or other.fault else spec_of(other.spec)
             if isinstance(maker, StackSpec) and maker.cluster in ("", cluster):
                 for kind, name in (ref for ref in missing if ref in created(maker.contents)):
@@ -204,6 +227,7 @@ class StackObjects:
     async def _create_missing(
         self, spec: StackSpec, driver: ObjectDriver, inventory: Inventory, contents: Mapping[ObjectRef, bytes]
     ) -> list[ObjectProblem]:
+        """Create the objects that the inventory lacks, and return the problems of those that are unusable."""
         problems = []
         for body in spec.contents.networks:
             found = inventory.objects.get(("network", str(body["Name"])))
@@ -246,14 +270,14 @@ class StackObjects:
             inventory = await take_inventory(driver, key.name, users=False)
             newest = spec_of(document.spec)  # a deploy may have replaced the spec that asked to prune
             prune = prune and isinstance(newest, StackSpec) and newest.prune
-            if all(one.change != "removed" for one in leftovers(inventory, history, (), prune=prune)):
+            # Users and other stacks can only keep more, so they are read only if anything may be removed.
+            if all(plan.change != "removed" for plan in leftovers(inventory, history, (), prune=prune)):
                 return ()
             inventory = replace(inventory, users=await driver.users())
             decided = leftovers(inventory, history, await self.other_revisions(key), prune=prune)
             unneeded = {(one.kind, one.name) for one in decided if one.change == "removed"}
-            return await self._remove(
-                key, driver, inventory, [one for ref, one in inventory.objects.items() if ref in unneeded]
-            )
+            objects = [found for ref, found in inventory.objects.items() if ref in unneeded]
+            return await self._remove(key, driver, inventory, objects)
 
     async def other_revisions(self, key: Key) -> list[StackContents]:
         """The kept revisions of all other stacks. Stacks can share a config or secret by giving it the same name."""
@@ -283,6 +307,7 @@ class StackObjects:
     async def _remove(
         self, key: Key, driver: ObjectDriver, inventory: Inventory, objects: Iterable[ClusterObject]
     ) -> tuple[str, ...]:
+        """Remove the objects, and return a message for each that had to stay."""
         remaining = []
         for found in objects:
             try:
@@ -302,6 +327,7 @@ class StackObjects:
 
 
 async def _matches(driver: ObjectDriver, found: ClusterObject, body: JsonObject, content: bytes | None) -> bool:
+    """Whether an existing config or secret has the drivers of `body`, and this content unless that is None."""
     if drivers_of(found.spec) != drivers_of(body):
         return False
     try:

@@ -53,7 +53,8 @@ def outside_revision(survey: StackSurvey, taken_over: Collection[str]) -> Revisi
             if workload.name in added:
                 changes.append(ServicePlanView(live.name, "created"))
             elif undone := service_change(live, workload, networks, api_version=OLDEST_API, image=pin).fields:
-                fields = tuple(replace(one, old=one.new, new=one.old) for one in undone)
+                # The comparison leads from the live service back to skep's deploy, so it is reversed.
+                fields = tuple(replace(field, old=field.new, new=field.old) for field in undone)
                 changes.append(ServicePlanView(live.name, "configured", fields))
             body = body_of(live.spec, networks)
             image = live_image(live.spec)
@@ -73,11 +74,17 @@ def outside_revision(survey: StackSurvey, taken_over: Collection[str]) -> Revisi
 
 
 def _foreign_services(survey: StackSurvey, taken_over: Collection[str]) -> Mapping[str, Service]:
+    """Return the stack's live services that another tool has deployed last, by name."""
+
+    def is_foreign(name: str, live: Service) -> bool:
+        if is_job(live.spec) and name in survey.stored:  # skep never updates a job just to label it
+            return name in taken_over
+        return UID_LABEL not in live.labels
+
     return {
         name: without_drains(live)
         for name, live in survey.services.items()
-        if live.labels.get(NAMESPACE_LABEL) == survey.spec.name
-        and (name in taken_over if is_job(live.spec) and name in survey.stored else UID_LABEL not in live.labels)
+        if live.labels.get(NAMESPACE_LABEL) == survey.spec.name and is_foreign(name, live)
     }
 
 

@@ -94,7 +94,9 @@ class ServicePreview:
     async def _on_swarm(
         self, survey: StackSurvey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
     ) -> ServicePlanView:
-        live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
+        """Plan one service by comparing its spec with the live service and its tasks."""
+        live = survey.services.get(spec.name)
+        stored = survey.stored.get(spec.name)
         if live and stored and isinstance(earlier_spec := spec_of(stored.spec), WorkloadSpec):
             live = replace(live, spec=without_stop(live.spec, earlier_spec.count))
         warning = _placement_warning(spec, swarm)
@@ -111,8 +113,10 @@ class ServicePreview:
         else:
             image = await self.images.choose(survey, spec, resolve=resolve)
 
-        earlier = [one] if own and isinstance(one := spec_of(own.spec), WorkloadSpec) else []
+        own_spec = spec_of(own.spec) if own else None
+        earlier = [own_spec] if isinstance(own_spec, WorkloadSpec) else []
         has_new_build = record.image not in ("", image.reference)
+        # The fields that are left to another tool keep their live values, unless this release changes them.
         left = left_fields(spec, live.spec) - released_fields(spec, earlier, has_new_build=has_new_build)
 
         def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:
@@ -123,7 +127,9 @@ class ServicePreview:
         tasks = await _live_tasks(swarm.manager, live)
         change = compare(live, ())
         replicas = _replicas(live, tasks)
-        dirty = await _dirty_tasks(swarm, live, tasks, compare) + max(0, replicas - len(tasks)) * change.restarts
+        dirty = await _dirty_tasks(swarm, live, tasks, compare)
+        if change.restarts:  # also count the replicas that have no task at the moment
+            dirty += max(0, replicas - len(tasks))
         is_scaled = (
             spec.mode == "replicated" and not change.recreates and ("replicas" not in left or is_scheduled(live.spec))
         )
@@ -134,7 +140,7 @@ class ServicePreview:
         changed += _changes_of_options(earlier[0] if earlier else None, spec)
         return ServicePlanView(
             spec.name,
-            "adopted" if not is_managed else "configured" if changed else "unchanged",
+            _change_word(is_managed=is_managed, is_changed=bool(changed)),
             _with_file_keys(changed),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
@@ -144,11 +150,16 @@ class ServicePreview:
     async def _of_removed_job(
         self, survey: StackSurvey, spec: WorkloadSpec, ran: str, resolve: bool
     ) -> ServicePlanView:
-        """A service that completed with the image `ran`, and that another tool removed, returns for another image."""
+        """Plan a service that has completed with the image `ran`, and that another tool has removed.
+
+        It returns only for another image.
+        """
         if pin := survey.restored_image(spec.name):
             image = pin.image
+        elif resolve:
+            image = (await self.images.choose(survey, spec, resolve=True)).reference
         else:
-            image = (await self.images.choose(survey, spec, resolve=True)).reference if resolve else ran
+            image = ran
         if image == ran:
             return ServicePlanView(spec.name, "unchanged", note=_COMPLETED)
         return ServicePlanView(spec.name, "created", note="the job runs again, with another image")
@@ -156,6 +167,9 @@ class ServicePreview:
     async def _from_workload(
         self, survey: StackSurvey, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
     ) -> ServicePlanView:
+        """Plan one service by comparing it with its stored workload: on plain Engines, or while the Swarm is
+        unreachable.
+        """
         stored = survey.stored.get(spec.name)
         if stored is None or stored.removed:
             await self.images.check_new(survey, spec)
@@ -179,7 +193,7 @@ class ServicePreview:
             if replicas > restarts and (await self.observations.record(spec.key)).image not in ("", image.reference):
                 restarts = kept
                 note = _TAG_MOVED
-        change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
+        change = _change_word(is_managed=stored.owner is not None, is_changed=bool(changed or note))
         if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
             note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))
         return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note)
@@ -194,8 +208,18 @@ class ServicePreview:
         return of_found(desired, observed, spec)
 
 
+def _change_word(*, is_managed: bool, is_changed: bool) -> str:
+    """Name the change of an existing service. `is_managed`: the stack has it already."""
+    if not is_managed:
+        return "adopted"
+    return "configured" if is_changed else "unchanged"
+
+
 def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanView:
-    """A stopped service gets the deploy when it is started. So does a new service of a stopped stack."""
+    """Remove the restarts from the plan of a stopped service.
+
+    A stopped service gets the deploy when it is started. So does a new service of a stopped stack.
+    """
     stored = survey.stored.get(plan.name) or survey.before
     if plan.change == "removed" or stored is None or not (by := stopped_by(stored)):
         return plan
@@ -205,24 +229,27 @@ def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanVi
 _RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")
 
 _DEPLOY_OPTION = "Stack.ResolveImage"
-"""Each workload stores it, but it changes no service. The stack's own plan shows it."""
+"""A field that the plans of services omit.
+
+Each workload stores it, but it changes no service. The stack's own plan shows it.
+"""
 
 _TAG_MOVED = "the tag points to a new image"
 _COMPLETED = "removed outside skep after it had completed; it runs again only with a new spec or image"
 
 
 def _is_same_job(stored: Spec, spec: WorkloadSpec) -> bool:
-    return isinstance(stored, WorkloadSpec) and (stored.count, origin_of(stored).body) == (
-        spec.count,
-        origin_of(spec).body,
-    )
+    if not isinstance(stored, WorkloadSpec):
+        return False
+    return stored.count == spec.count and origin_of(stored).body == origin_of(spec).body
 
 
 def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tuple[FieldView, ...]:
     """The changed settings of runs, which the live service does not have."""
 
-    def settings(one: WorkloadSpec) -> WorkloadSpec:
-        return WorkloadSpec("a", "a", 0, **{name: getattr(one, name) for name in _RUN_SETTINGS})
+    def settings(workload: WorkloadSpec) -> WorkloadSpec:
+        """A dummy spec with only these settings, so that the comparison of whole specs finds nothing else."""
+        return WorkloadSpec("a", "a", 0, **{name: getattr(workload, name) for name in _RUN_SETTINGS})
 
     old = settings(earlier[0]) if earlier else WorkloadSpec("a", "a", 0)
     new = settings(spec)
@@ -230,12 +257,18 @@ def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tup
 
 
 def _changes_of_options(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[FieldView]:
+    """Yield the changes of a service's own options for skep, such as its URL. Secret values are hidden."""
     before = earlier.stack.options if isinstance(earlier, WorkloadSpec) and earlier.stack else ServiceOptions()
     after = origin_of(spec).options
     old, new = (shown_settings(options) | set_settings(options) for options in (before, after))
     for name in new | old:
         if old.get(name) != new.get(name):
-            change = "added" if name not in old else "changed" if name in new else "removed"
+            if name not in old:
+                change = "added"
+            elif name in new:
+                change = "changed"
+            else:
+                change = "removed"
             shown = FieldView(name, change, old.get(name, ""), new.get(name, ""))
             yield FieldView(name, change, secret=True) if is_secret(name) else shown
         elif name == "URL" and before.url != after.url:
@@ -243,6 +276,7 @@ def _changes_of_options(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[Fi
 
 
 def _updates_service(plan: ServicePlanView) -> bool:
+    """Whether the plan touches the live service. A change of only `x-skep` settings does not."""
     is_only_of_runs = bool(plan.fields) and all(one.file_key.startswith("x-skep.") for one in plan.fields)
     return plan.change in ("adopted", "removed") or (plan.change == "configured" and not is_only_of_runs)
 
@@ -284,7 +318,8 @@ async def _dirty_tasks(
     for (template, node, has_earlier_login), count in kinds.items():
         origin = replace(live, spec=earlier.get(template, live.spec))
         change = compare(origin, [swarm.nodes[node]] if node in swarm.nodes else [])
-        dirty += count * (change.restarts or (has_earlier_login and change.is_placed_anew))
+        if change.restarts or (has_earlier_login and change.is_placed_anew):
+            dirty += count
     return dirty
 
 
@@ -295,6 +330,7 @@ def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:
 
 
 def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool, is_pinned: bool) -> str:
+    """Explain the consequences of a service's change that its fields do not show."""
     has_new_image = not is_pinned and any(one.field == "Image" for one in change.fields)
     is_one_shot = (is_job(live.spec) or (spec.restart.is_one_shot and bool(spec.count))) and not change.recreates
     notes = {
@@ -319,6 +355,7 @@ def _redacted(one: FieldView, hidden: HiddenValues) -> FieldView:
 
 
 async def _orphan(survey: StackSurvey, name: str) -> ServicePlanView:
+    """Plan a service that is in no file: it is removed, or stays as an orphan."""
     live = survey.services.get(name)
     replicas = 0
     if survey.manager and live:
@@ -330,8 +367,8 @@ async def _orphan(survey: StackSurvey, name: str) -> ServicePlanView:
 
 def totals(services: Sequence[ServicePlanView]) -> StackTotalsView:
     """Count the services by their change."""
-    restarts = [one.restarts for one in services if one.restarts]
-    return StackTotalsView(**Counter(one.change for one in services), restarted=len(restarts), restarts=sum(restarts))
+    restarts = [plan.restarts for plan in services if plan.restarts]
+    return StackTotalsView(**Counter(plan.change for plan in services), restarted=len(restarts), restarts=sum(restarts))
 
 
 # --- Networks, configs and secrets
@@ -346,7 +383,8 @@ def object_plans(
     """The objects in the files, and then the others. `history` holds the revisions that are kept after the deploy."""
     contents = survey.spec.contents
     inventory = survey.inventory
-    last = next(iter(contents_of(survey.before.history)), StackContents()) if survey.before else StackContents()
+    earlier = contents_of(survey.before.history) if survey.before else []
+    last = earlier[0] if earlier else StackContents()
     if survey.driver is None:
         yield from _compared_with(last, contents)
         return
@@ -371,12 +409,17 @@ def _users_after(survey: StackSurvey, services: Sequence[ServicePlanView]) -> di
 
 
 def _compared_with(last: StackContents, contents: StackContents) -> Iterator[ObjectPlanView]:
+    """Plan the objects without the cluster, by comparing them with the `last` stored contents."""
     old = _deployed_names(last)
     new = _deployed_names(contents)
     for ref, name in new.items():
-        yield ObjectPlanView(
-            *ref, "created" if ref not in old else "unchanged" if old[ref] == name else "rotated", name
-        )
+        if ref not in old:
+            change = "created"
+        elif old[ref] == name:
+            change = "unchanged"
+        else:
+            change = "rotated"
+        yield ObjectPlanView(*ref, change, name)
 
 
 def _deployed_names(contents: StackContents) -> dict[tuple[str, str], str]:

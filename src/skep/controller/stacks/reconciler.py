@@ -1,7 +1,7 @@
 """Reconciles stacks: prepares the cluster, writes and deletes workloads, and rolls back a failed deploy.
 
-A stack needs no ledger. Each step is a single write, and each workload records the generation of the stack that wrote
-it. After a crash, the next plan therefore contains exactly the remaining steps.
+A stack needs no ledger of actions in flight. Each step is a single write, and each workload records the generation of
+the stack that wrote it. After a crash, the next plan therefore contains exactly the remaining steps.
 """
 
 import asyncio
@@ -60,13 +60,13 @@ from skep.store.documents import SpecDocument, StackOwner
 POLL_S = 1.0
 """Interval of reconciles during a deploy or deletion. No event reports that a service has stayed up long enough."""
 
+# These two set the pause between the reconciles of a large stack. Each service wakes its stack, whose reconcile reads
+# all services. A pause in proportion keeps a deploy's work from growing with their square.
 SERVICES_PER_S = 500
 UNPACED_SERVICES = 10
-"""Each service wakes its stack, whose reconcile reads all services. A pause in proportion keeps a deploy's work from
-growing with their square."""
 
 CLUSTER_AGE_S = 10.0
-"""Every change of a workload wakes its stack. A prepared cluster is checked again only after this long."""
+"""The time after which a prepared cluster is checked again. Every change of a workload wakes its stack."""
 
 Gate = Callable[[SpecDocument, str], Awaitable[Gated]]
 """Advances the work that precedes a stack's deploy on a cluster. It may update the stored deploy.
@@ -109,22 +109,27 @@ def _runs_with_deploy(spec: WorkloadSpec) -> bool:
 
 
 def _unless_changed(known: Stop | None, following: Stop | None, stored: Stop | None) -> Stop | None:
-    """A user's newer request wins."""
+    """Return the `following` stop, unless the stored one is no longer the `known` one: a user's newer request wins."""
     return following if stored == known else stored
 
 
 def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, ...]:
+    """Return the stored conditions, if they are of the stack's newest generation."""
     return record.conditions if record.observed_generation == document.generation else ()
 
 
 def _is_untried(workload: SpecDocument, record: Record) -> bool:
+    """Whether the workload is stopped, and its newest template has never run."""
     if workload.fault or not stopped_by(workload):
         return False
     return not record.settled or is_newer(workload, record)
 
 
 class StackReconciler:
-    """Reconciles stacks and reports their status."""
+    """Reconciles stacks and reports their status.
+
+    `lingers` says why a deleted stack must stay although nothing is left of it, or returns "".
+    """
 
     def __init__(
         self,
@@ -138,7 +143,6 @@ class StackReconciler:
         lingers: Callable[[Key], str] = lambda key: "",
         gates: Sequence[Gate] = (),
     ) -> None:
-        """`lingers` says why a deleted stack must stay although nothing is left of it, or returns ""."""
         self._catalog = catalog
         self._records = records
         self._event_log = event_log
@@ -174,6 +178,7 @@ class StackReconciler:
         return result
 
     async def _reconcile(self, key: Key, round: rounds.Round | None) -> ReconcileResult:
+        """Check the cluster, pass the gates, plan the deploy, act on the plan, and store the conditions."""
         document = await self._catalog.get(key)
         if document is None:
             await self.free_workloads(key)
@@ -184,12 +189,15 @@ class StackReconciler:
         record = await self._records.read(key)
         await self._event_log.flush()  # the request's events must not wait for a slow cluster
         check = await self._check_cluster(document, record, round)
-        document = await self._checked(document, check)
+        document = await self._check_rollback(document, check)
         record = await self._with_cluster(document, record, check)
-        document = await self._pass_gates(await self._clear_data_note(document), record, check)
+        document = await self._clear_data_note(document)
+        document = await self._pass_gates(document, record, check)
         facts = await self._facts(document, record, check.cluster, check.facts)
-        if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
-            if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
+        has_services = facts.services or (facts.prune and facts.cluster.unmanaged)
+        if document.removed and not (has_services or facts.cluster.hold):
+            hold = await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)
+            if not hold:
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
         if await self._advance_stops(document, facts):
@@ -238,6 +246,7 @@ class StackReconciler:
     async def _check_cluster(
         self, document: SpecDocument, record: Record, round: rounds.Round | None = None
     ) -> _ClusterCheck:
+        """Prepare the stack's cluster, or reuse the last check if that is recent or a shared listing confirms it."""
         key = document.key
         last = self._checks.get(document.key)
         if last and last.generation == document.generation:
@@ -255,20 +264,20 @@ class StackReconciler:
         if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
             facts = ClusterFacts(backup_hold(key))
         else:
-            reached = await self._reached(document)
+            reached = await self._written_workloads(document)
             has_run = any(one.seen_on or one.vanished == workload.generation for workload, one in reached)
             facts = await self._clusters.prepare(document, cluster, record, has_run=has_run)
         check = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
         self._checks[key] = check
         return check
 
-    async def _reached(self, document: SpecDocument) -> list[tuple[SpecDocument, Record]]:
+    async def _written_workloads(self, document: SpecDocument) -> list[tuple[SpecDocument, Record]]:
         """The workloads that this deploy has written, with their records."""
         owned = (await self.owned.of(document.key.name)).values()
         reached = [one for one in owned if one.owner and one.owner.generation == document.generation]
         return [(one, await self._records.glance(one.key)) for one in reached]
 
-    async def _checked(self, document: SpecDocument, check: _ClusterCheck) -> SpecDocument:
+    async def _check_rollback(self, document: SpecDocument, check: _ClusterCheck) -> SpecDocument:
         """Make up for the checks of a rollback that is automatic, or was accepted while its cluster was unreachable."""
         deploy = current_deploy(document)
         if not deploy.unchecked or check.facts.hold:
@@ -284,6 +293,7 @@ class StackReconciler:
         return await self._catalog.set_deploy(document, replace(deploy, unchecked=False), self._records.term)
 
     async def _clear_data_note(self, document: SpecDocument) -> SpecDocument:
+        """Drop a rollback's note about its data, once a user has answered it with a restore or a backup."""
         deploy = current_deploy(document)
         transfers = self._workloads.transfers(document.key.name).transfers if deploy.data_note else ()
         if not any(settles_data(transfer, document.history[0]) for transfer in transfers):
@@ -299,7 +309,7 @@ class StackReconciler:
             return document
         is_blocked = document.paused or found.hold or found.object_error or found.refusal
         has_failed = deploy.held or any(known.reason == DEPLOY_FAILED for known in _conditions_of(document, record))
-        if document.removed or deploy.succeeded or has_failed or is_blocked or await self._reached(document):
+        if document.removed or deploy.succeeded or has_failed or is_blocked or await self._written_workloads(document):
             self._gated.pop(key, None)
             return document
         gated = OPEN
@@ -318,11 +328,14 @@ class StackReconciler:
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
+        """Collect the planner's inputs from the stack's workloads. Calls no engine."""
         owned = await self.owned.of(document.key.name)
         deploy = current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
         records = {name: await self._records.glance(one.key) for name, one in owned.items()}
-        has_vanished = any(one.vanished == workload.generation for workload, one in await self._reached(document))
+        has_vanished = any(
+            one.vanished == workload.generation for workload, one in await self._written_workloads(document)
+        )
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = await self.owned.facts(document, cluster, owned, views)
         generation, gated = self._gated.get(document.key, (0, OPEN))
@@ -358,16 +371,17 @@ class StackReconciler:
     # --- Acting
 
     def _lock(self, key: Key) -> asyncio.Lock:
-        """Keeps a deploy from writing workloads while the stack is being freed."""
+        """Return the lock that keeps a deploy from writing workloads while the stack is being freed."""
         return self._locks.setdefault(key, asyncio.Lock())
 
     async def _require_current(self, document: SpecDocument) -> None:
+        """Raise ConflictError if the stack has changed since this reconcile read it."""
         if await self._catalog.get(document.key) != document:
             raise ConflictError(f"{document.key} was changed by another request")
 
     async def _advance_stops(self, document: SpecDocument, facts: StackFacts) -> bool:
         """Stop or start the services whose turn has come. Returns whether there were any."""
-        before = {one.name: one.stop for one in facts.services}
+        before = {service.name: service.stop for service in facts.services}
         turns = [] if document.removed else list(next_stops(facts.services, document.stopped))
         for service, stop in turns:
             await self._require_current(document)
@@ -377,6 +391,7 @@ class StackReconciler:
         return bool(turns)
 
     async def _act(self, document: SpecDocument, check: _ClusterCheck, plan: StackPlan) -> None:
+        """Remove the unmanaged services, and then delete and write the workloads, as the plan says."""
         key = document.key
         if plan.remove_unmanaged:
             for found in await self._clusters.unmanaged(document, check.cluster):
@@ -391,7 +406,8 @@ class StackReconciler:
             for service in plan.remove:
                 await self._require_current(document)
                 workload = workload_key(key.name, service)
-                self._written("removed", await self._catalog.mark_removed(workload, author, term=self._records.term))
+                removed = await self._catalog.mark_removed(workload, author, term=self._records.term)
+                self._report_change("removed", removed)
             for service in plan.deploy:
                 await self._require_current(document)
                 await self._deploy(document, check.cluster, service, author, created_in[service])
@@ -434,9 +450,10 @@ class StackReconciler:
         if before is not None and not before.removed and before.spec == after.spec:
             self._workloads.changed(after.key)
         else:
-            self._written(change_of(before, after), after)
+            self._report_change(change_of(before, after), after)
 
-    def _written(self, change: str, workload: SpecDocument) -> None:
+    def _report_change(self, change: str, workload: SpecDocument) -> None:
+        """Record an event for a changed workload, and wake it."""
         by = attribution(workload.history[0].who, workload.history[0].why)
         self._event_log.report(workload.key, change.capitalize(), f"generation {workload.generation} {by}")
         self._workloads.changed(workload.key)
@@ -447,7 +464,9 @@ class StackReconciler:
             state = plan.services[name].state
             is_marked = current_deploy(workload).failed
             is_reached = workload.owner is not None and workload.owner.generation == document.generation
-            if is_reached and (state in UP if is_marked else state is ServiceState.FAILED):
+            has_recovered = is_marked and state in UP
+            has_newly_failed = not is_marked and state is ServiceState.FAILED
+            if is_reached and (has_recovered or has_newly_failed):
                 await self._catalog.set_deploy(workload, Deploy(failed=not is_marked), self._records.term)
 
     async def _note_late_failures(self, document: SpecDocument, cluster: str, plan: StackPlan) -> SpecDocument:
@@ -498,13 +517,15 @@ class StackReconciler:
             with suppress(NotReadyError, UnavailableError):
                 prune = facts.prune and record.begun != generation
                 check.collected = not await self._clusters.objects.collect(key, check.cluster, prune=prune)
-            record = replace(record, begun=generation) if check.collected else record
+            if check.collected:
+                record = replace(record, begun=generation)
         if not facts.succeeded:
             deploy = replace(current_deploy(document), succeeded=True, images=await self._images(document))
             await self._catalog.set_deploy(document, deploy, self._records.term)
         return replace(record, settled=generation)
 
     async def _finish_deletion(self, document: SpecDocument) -> ReconcileResult:
+        """Erase the record and the spec of a deleted stack, unless it has been applied again."""
         await self._require_current(document)
         await self._forget(document.key)
         if not await self._catalog.forget(document.key, document.generation):

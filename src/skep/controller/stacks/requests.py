@@ -1,4 +1,7 @@
-"""Checks, plans and deploys the stacks of a request. A plan and a deploy make the same decision from the same facts."""
+"""Checks, plans and deploys the stacks of a request. A plan and a deploy make the same decision from the same facts.
+
+Those facts are a `StackSurvey`. A *set* is one backup of a whole stack, which a release may take first.
+"""
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
@@ -65,7 +68,7 @@ class Rollback:
 
 
 def data_request(survey: StackSurvey) -> DataRequest:
-    """What the checks of volumes and subnets need to know about a deploy."""
+    """Collect what the checks of volumes and subnets need to know about a deploy."""
     before = survey.before
     contents = survey.spec.contents
     earlier = stack_of(before.spec).contents if before and not (before.removed or before.fault) else StackContents()
@@ -117,6 +120,7 @@ class StackRequests:
         return await self._images(PLAIN).missing(survey)
 
     def _images(self, options: ApplyOptions) -> StackImages:
+        """Return a fresh `StackImages`, since each one collects the failed lookups of one request."""
         return replace(self.services.images, options=options, failed={})
 
     async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
@@ -212,24 +216,27 @@ class StackRequests:
                 displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
             ]
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
-            changes += ("backup policy changed",) * any(own.field.startswith("Backup.") for own in plan.fields)
+            if any(own.field.startswith("Backup.") for own in plan.fields):
+                changes += ("backup policy changed",)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             mark = options.marks.get(spec.name)
-            delivery = (
-                Delivery(mark, await aside([spec], lambda: contents_hash(to_json(survey.spec)))) if mark else None
-            )
+            delivery = None
+            if mark:
+                delivery = Delivery(mark, await aside([spec], lambda: contents_hash(to_json(survey.spec))))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
-                stored = await (
-                    self.catalog.require(spec.key)
-                    if plan.change == "unchanged"
-                    else store(survey.spec, deploy, outside, delivery)
-                )
+                if plan.change == "unchanged":
+                    generation = (await self.catalog.require(spec.key)).generation
+                else:
+                    generation = (await store(survey.spec, deploy, outside, delivery)).generation
             if delivery and plan.change == "unchanged":
                 await self.catalog.change_delivery(spec.key, lambda _: delivery)
-        return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
+        return ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
 
     async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:
-        """A new stack does not inherit the logins of a deleted or freed stack with the same name."""
+        """Keep the request's registry logins for the reconciler.
+
+        A new stack does not inherit the logins of a deleted or freed stack with the same name.
+        """
         stored = await self.catalog.get(spec.key)
         if spec.name in options.logins or stored is None or stored.removed:
             self.services.images.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
@@ -245,7 +252,7 @@ class StackRequests:
         images = self._images(options)
         if same and not reasons and spec.resolve_image == "always":
             reasons = await images.moved_tags(survey)
-        is_new = same is None or bool(reasons)
+        is_new = same is None or bool(reasons)  # whether the request makes a new generation
         # Without a reason to deploy, the tags have just been found unchanged.
         resolve = options.resolve or (is_new and not restores and spec.resolve_image == "always")
         try:
@@ -259,9 +266,11 @@ class StackRequests:
         notes += await self._rerun_notes(survey, services)
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
-            notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
+            if not is_new:
+                notes.append(f"generation {before.generation} is still being deployed")
         backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, "")
-        notes += filter(None, [note])
+        if note:
+            notes.append(note)
         view = StackPlanView(
             services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINERS
         )
@@ -350,7 +359,10 @@ class StackRequests:
     async def _object_plans(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], *, is_new: bool
     ) -> tuple[ObjectPlanView, ...]:
-        """New revisions may push the oldest ones out of the history, and so release their versions."""
+        """Plan the stack's networks, configs, secrets and volumes.
+
+        New revisions may push the oldest ones out of the history, and so release their versions.
+        """
         before = survey.before
         if before and is_new and (outside := outside_revision(survey, await self.taken_over(survey.spec.name))):
             before = with_revision(before, outside)
@@ -369,6 +381,7 @@ class StackRequests:
 
 
 def _skips_set(spec: StackSpec, options: ApplyOptions) -> bool:
+    """Whether `--no-backup` skips a backup that the stack's policy asks for before a release."""
     return options.no_backup and spec.contents.backup is not None and spec.contents.backup.before_release
 
 
@@ -383,10 +396,11 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     deploy = current_deploy(before)
     if deploy.succeeded:
         spec = replace(spec, prune=stored.prune)
-    elif (options.adopt and not before.adopt) or (
-        _skips_set(spec, options) and not (deploy.no_backup or deploy.set_id)
-    ):
-        return None
+    else:
+        adds_adopt = options.adopt and not before.adopt
+        adds_no_backup = _skips_set(spec, options) and not (deploy.no_backup or deploy.set_id)
+        if adds_adopt or adds_no_backup:
+            return None
     return stored if to_json(spec) == before.spec else None
 
 
@@ -402,6 +416,7 @@ def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]
 
 
 def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
+    """Return the plan's notes about the cluster, about Compose projects, and about a pause."""
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     notes += compose_projects.notes(survey.new_workloads(), survey.containers)
     if survey.unreachable:

@@ -14,7 +14,7 @@ T = TypeVar("T", ClusterObject, Service)
 
 @dataclass(frozen=True, slots=True)
 class ClusterListing:
-    """A cluster's networks, configs, secrets and services. The last two fields are by stack."""
+    """A cluster's networks, configs, secrets and services. `owned` and `services` are by stack."""
 
     objects: Mapping[ObjectRef, ClusterObject]
     owned: Mapping[str, Sequence[ClusterObject]]

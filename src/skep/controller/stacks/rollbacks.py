@@ -37,7 +37,10 @@ def joining(survey: StackSurvey) -> list[WorkloadSpec]:
 
 
 def displaced(survey: StackSurvey, wanted: WorkloadSpec, record: Record) -> Displaced | None:
-    """What runs under the name of a joining service, if anything. `record` belongs to its workload."""
+    """Return the service that runs under the name of a joining one, if any, so that a rollback can restore it.
+
+    `record` belongs to its workload.
+    """
     own = survey.own_workload(wanted.name)
     live = survey.services.get(wanted.name)
     name = origin_of(wanted).service
@@ -65,7 +68,9 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
     for one in _displaced_since(document, target):
         if one.service in running:
             services[one.service] = _service_of(one.workload)
-            images |= {one.service: one.image} if one.image else {}
+            if one.image:
+                images[one.service] = one.image
+    # A service with `rollback: keep` stays as it runs now.
     for name in (name for name, workload in running.items() if is_kept(workload)):
         services[name] = _service_of(running[name].spec)
         images.pop(name, None)
@@ -78,6 +83,7 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
 
 
 def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Mapping[str, SpecDocument]) -> StackSpec:
+    """Give the restored spec the newest backup policies, so that a rollback does not undo those."""
     workloads = with_newest_policies(workloads_of(spec, ""), _workload_history(document, running))
     # As with a volume, a removed policy returns only if the target has one.
     revisions = readable(document.history) if spec.contents.backup else document.history[:1]
@@ -100,7 +106,10 @@ def _workload_history(document: SpecDocument, running: Mapping[str, SpecDocument
 
 
 def _displaced_since(document: SpecDocument, target: Revision) -> Iterator[Displaced]:
-    """The first deploy after `target` that has a service tells whether it existed before, and with which spec."""
+    """Yield the services that deploys after `target` have taken over, as they were before.
+
+    The first deploy after `target` that has a service tells whether it existed before, and with which spec.
+    """
     seen = {one.name for one in stack_of(target.spec).contents.services}
     for revision in reversed(readable(document.history)):
         if revision.generation > target.generation:
@@ -118,7 +127,7 @@ def _service_of(workload: bytes) -> StackService:
 
 
 def _independent_of(kept: str, service: StackService) -> StackService:
-    """A kept service is not deployed, so nothing waits for it."""
+    """Drop the service's dependency on `kept`. A kept service is not deployed, so nothing waits for it."""
     return replace(service, depends_on=tuple(one for one in service.depends_on if one.service != kept))
 
 

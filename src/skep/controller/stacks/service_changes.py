@@ -46,7 +46,10 @@ class ServiceFieldsView:
 
 @dataclass(frozen=True, slots=True)
 class ServiceChanges:
-    """Stores nothing. Raises NotFoundError without the stack, and RefusedError while it is being deleted."""
+    """Builds the request that changes some services of a stored stack. The caller plans or applies it.
+
+    It stores nothing. Raises NotFoundError without the stack, and RefusedError while it is being deleted.
+    """
 
     catalog: SpecCatalog
 
@@ -86,7 +89,10 @@ def _with_services(spec: StackSpec, services: Sequence[StackService]) -> StackSp
 
 
 def _as_scaled(service: StackService, workload: SpecDocument | None, generation: int) -> StackService:
-    """A workload that the newest deploy has not reached yet has the count of an earlier one."""
+    """Give the service its workload's count.
+
+    A workload that the newest deploy has not reached yet has the count of an earlier one.
+    """
     if workload is None or workload.fault or workload.owner is None or workload.owner.generation != generation:
         return service
     spec = spec_of(workload.spec)
@@ -95,7 +101,10 @@ def _as_scaled(service: StackService, workload: SpecDocument | None, generation:
 
 
 def _count(service: StackService) -> int | None:
-    """None unless the service is replicated, and has no schedule. Swarm's default is one replica."""
+    """Return the number of replicas, or None unless the service is replicated and has no schedule.
+
+    Swarm's default is one replica.
+    """
     mode = object_at(service.body, "Mode")
     if service.options.schedule or any(value is not None for name, value in mode.items() if name != "Replicated"):
         return None

@@ -127,11 +127,15 @@ class Surveyor:
         return cluster
 
     async def _world(self, request: Sequence[Spec]) -> list[SpecDocument]:
+        """Return the stored documents as they would be after the request."""
         sent = {spec.key: SpecDocument(spec.key, "", 0, False, to_json(spec), ()) for spec in request}
         return list(({document.key: document for document in await self.catalog.list()} | sent).values())
 
     async def survey(self, spec: StackSpec, cluster: str, request: Sequence[Spec]) -> StackSurvey:
-        """Raises RefusedError if the cluster's endpoints cannot run anything."""
+        """Read the stack's surroundings. An unreachable cluster raises no error, and sets `unreachable`.
+
+        Raises RefusedError if the cluster's endpoints cannot run anything.
+        """
         formed = ClusterSnapshot(cluster, ClusterKind.SWARM, ())
         snapshot = await self.static.snapshot(cluster) if self.static.has(cluster) else formed
         if why := endpoint_refusal(snapshot.kind, cluster, snapshot.engines):
@@ -161,7 +165,8 @@ class Surveyor:
                 services = {service.name: service for service in await manager.services()} if manager else {}
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
-                live = replace(live, network_ids=await manager.network_ids()) if manager else live
+                if manager:
+                    live = replace(live, network_ids=await manager.network_ids())
                 live = await self._with_versions(live)
                 needs_containers = manager is None or live.new_workloads()
                 return replace(live, containers=await driver.containers()) if needs_containers else live
@@ -169,7 +174,10 @@ class Surveyor:
             return await self._with_versions(replace(survey, unreachable=str(error)))
 
     async def _with_versions(self, survey: StackSurvey) -> StackSurvey:
-        """Among equal versions, one in use is preferred. Only a live spec counts for that: it saves a restart."""
+        """Choose the version of each config and secret, and derive the workloads that refer to them.
+
+        Among equal versions, one in use is preferred. Only a live spec counts for that: it saves a restart.
+        """
         history = contents_of(survey.before.history) if survey.before else []
         inventory = survey.inventory
         if survey.manager:

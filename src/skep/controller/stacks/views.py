@@ -32,9 +32,8 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
     active = sorted((row for row in rows if row.life in _ACTIVE), key=lambda row: row.id not in troubled)
     waiting = (f"{row.slot} {row.detail}" for row in rows if row.life == ServiceState.WAITING and row.detail)
     is_over = plan.ready and (facts.succeeded or facts.awaits_start)
-    converged = is_over and view.observed_generation >= view.generation and not view.waiting
-    halts = [f"{one.name} is {why}" for one in workloads if (why := halt_of(one))]
-    converged = converged and not halts
+    halts = [f"{workload.name} is {why}" for workload in workloads if (why := halt_of(workload))]
+    converged = is_over and view.observed_generation >= view.generation and not view.waiting and not halts
     if facts.stopped:  # also its orphans, and the services that its stop has yet to reach
         converged = converged and all(one.view.stopped and one.view.converged for one in facts.services if one.view)
     return replace(
@@ -54,16 +53,24 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
 
 
 def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -> MemberView:
+    """Build the row of one service. `count` is its declared number of replicas, for as long as it has no workload."""
     view = service.view
     flaws = ("DataLeftBehind", FREQUENT_CRASHES)
-    stray = next((one.message for one in (view.conditions if view else ()) if one.reason in flaws), "")
-    if stray and status.state in UP:  # only in the view: no deploy can mend this, so none waits for it
-        status = ServiceStatus(ServiceState.DEGRADED, stray)
+    conditions = view.conditions if view else ()
+    flaw = next((condition.message for condition in conditions if condition.reason in flaws), "")
+    if flaw and status.state in UP:  # only in the view: no deploy can mend this, so none waits for it
+        status = ServiceStatus(ServiceState.DEGRADED, flaw)
+    if view is None:
+        health = "unknown"
+    elif view.converged:
+        health = "healthy"
+    else:
+        health = "unhealthy"
     return MemberView(
         id=f"{stack}_{service.name}",
         slot=service.name,
         life=status.state.value,
-        health="unknown" if view is None else "healthy" if view.converged else "unhealthy",
+        health=health,
         current=view is None or not (view.outdated or status.state is ServiceState.WAITING),
         running=view.ready if view else 0,
         wanted=view.desired if view else count,
