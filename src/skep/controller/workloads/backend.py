@@ -31,22 +31,24 @@ class WorkloadBackend:
     """Implements `Backend` by delegating each workload according to its cluster's kind."""
 
     def __init__(
-        self, topology: Topology, book: StaticClusters, services: ServiceBackend, containers: ContainerBackend
+        self, topology: Topology, static: StaticClusters, services: ServiceBackend, containers: ContainerBackend
     ) -> None:
         self._topology = topology
-        self._book = book
+        self._static = static
         self._services = services
         self._containers = containers
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        """Resolve a workload on its cluster, after the members of a deleted predecessor elsewhere are gone."""
         if await self._begins_elsewhere(document, record):
             left = await self._resolve_predecessor(document, record, world)
             if left is not None:
                 return left
+            # The predecessor is gone, and the rest of the record was about it.
             record = Record(record.key, record.observed_generation, record.conditions)
         if record.unresolved and record.observed_generation != document.generation:
             record = replace(record, unresolved=None)
-        resolved = await self._in_place(document, pin_restored(document, record), world)
+        resolved = await self._on_own_cluster(document, pin_restored(document, record), world)
         if must_not_run(document) and not isinstance(resolved.actuator, NowhereActuator):
             return replace(resolved, desired=_stopped(resolved.desired), poll_s=None, refusal="")
         if not resolved.desired.hold and (hold := self._awaited_writer(document, record, resolved.cluster, world)):
@@ -72,15 +74,15 @@ class WorkloadBackend:
             return False
         if _is_elsewhere(document, record):
             return True
-        return self._book.has(record.made_in) and bool(
-            _changed(ClusterKind(record.made_on), await self._book.snapshot(record.made_in))
-        )
+        if not self._static.has(record.made_in):
+            return False
+        return bool(_kind_change(ClusterKind(record.made_on), await self._static.snapshot(record.made_in)))
 
     async def _resolve_predecessor(
         self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]
     ) -> Resolved | None:
         """Resolve the deletion of the predecessor's members. Returns None once they are gone."""
-        resolved = await self._in_place(replace(document, removed=True), record, world)
+        resolved = await self._on_own_cluster(replace(document, removed=True), record, world)
         # Withhold the new spec, so that the finished deletion does not count as converged.
         desired = replace(resolved.desired, withheld=True)
         resolved = replace(resolved, desired=desired, poll_s=LEFT_POLL_S)
@@ -93,29 +95,33 @@ class WorkloadBackend:
         unknown = Observed(silent=frozenset({EVERYTHING}), why=why, elsewhere=seen.elsewhere)
         return replace(resolved, actuator=NowhereActuator(unknown))
 
-    async def _in_place(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+    async def _on_own_cluster(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        """Resolve the workload on the cluster that has its members. A spec that names another one is refused."""
         wanted = self._topology.cluster_of(document, world)
         cluster = record.made_in or wanted
         if _is_elsewhere(document, record):
-            return _nowhere(document, record, cluster, _elsewhere(record, wanted))
-        if self._book.has(cluster):
-            return await self._on_static(document, record, world, await self._book.snapshot(cluster))
+            return _nowhere(document, record, cluster, _move_refusal(record, wanted))
+        if self._static.has(cluster):
+            return await self._on_static(document, record, world, await self._static.snapshot(cluster))
         if record.made_on in CONTAINERS or (record.made_static and cluster not in self._topology.names(world)):
             return _nowhere(document, record, cluster, _left_the_settings(document, record, cluster), may_be_left=True)
         return await self._services_of(document, record, world, cluster)
 
     async def _on_static(
-        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument], sight: ClusterSnapshot
+        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument], snapshot: ClusterSnapshot
     ) -> Resolved:
-        kind = ClusterKind(record.made_on) if record.made_on else sight.kind
-        refusal = endpoint_refusal(sight.kind, sight.name, sight.engines) or _changed(kind, sight)
+        """Resolve the workload on a cluster from the settings, whose kind may be unknown or may have changed."""
+        kind = ClusterKind(record.made_on) if record.made_on else snapshot.kind
+        refusal = endpoint_refusal(snapshot.kind, snapshot.name, snapshot.engines) or _kind_change(kind, snapshot)
         if kind in CONTAINERS:
-            resolved = await self._containers.resolve(document, record, sight, refusal)
+            resolved = await self._containers.resolve(document, record, snapshot, refusal)
             return resolved if resolved.refusal else _made_on(resolved, document, kind, static=True)
-        if kind is ClusterKind.SWARM and sight.kind in (ClusterKind.SWARM, ClusterKind.UNKNOWN):
-            return await self._services_of(document, record, world, sight.name, static=True)
-        may_be_left = kind is ClusterKind.SWARM and not _was_left(sight)
-        return _nowhere(document, record, sight.name, refusal or _silence(sight), may_be_left=may_be_left)
+        if kind is ClusterKind.SWARM and snapshot.kind in (ClusterKind.SWARM, ClusterKind.UNKNOWN):
+            return await self._services_of(document, record, world, snapshot.name, static=True)
+        may_be_left = kind is ClusterKind.SWARM and not _is_swarm_dissolved(snapshot)
+        return _nowhere(
+            document, record, snapshot.name, refusal or _no_response_text(snapshot), may_be_left=may_be_left
+        )
 
     async def _services_of(
         self,
@@ -126,6 +132,7 @@ class WorkloadBackend:
         *,
         static: bool = False,
     ) -> Resolved:
+        """Resolve the workload as a Swarm service, and record the cluster once a service can be created there."""
         resolved = await self._services.resolve(document, record, world, cluster, static=static)
         is_made = is_reached(resolved.actuator) and not resolved.refusal
         return _made_on(resolved, document, ClusterKind.SWARM, static=static) if is_made else resolved
@@ -142,7 +149,10 @@ def _workload(text: bytes) -> WorkloadSpec:
 
 
 def _stopped(desired: Desired) -> Desired:
-    """Nothing holds a stop, and no trouble of the spec matters until the start."""
+    """Turn the desired state into that of a stopped workload.
+
+    Nothing holds a stop, and no trouble of the spec matters until the start.
+    """
     limits = replace(desired.limits, failure_action="")
     calm = replace(desired, hold="", refused=False, blocked=False, undone="", given_up=False, volume_trouble=None)
     return replace(calm, stopped=True, limits=limits)
@@ -162,23 +172,23 @@ def _is_elsewhere(document: SpecDocument, record: Record) -> bool:
     """Whether the spec explicitly names a cluster other than that of its members."""
     spec = spec_of(document.spec)
     named = spec.cluster if isinstance(spec, WorkloadSpec) else ""
-    return not document.removed and record.made_in not in ("", named) and bool(named)
+    return bool(named) and not document.removed and record.made_in not in ("", named)
 
 
-def _elsewhere(record: Record, wanted: str) -> str:
+def _move_refusal(record: Record, wanted: str) -> str:
     return (
         f"cannot move the workload from cluster {record.made_in} to {wanted}. Set Cluster back to {record.made_in}, or "
         "delete the workload and apply it again"
     )
 
 
-def _changed(kind: ClusterKind, sight: ClusterSnapshot) -> str:
+def _kind_change(kind: ClusterKind, snapshot: ClusterSnapshot) -> str:
     """Report a change of the cluster's kind, or return ""."""
-    if kind is sight.kind or sight.kind is ClusterKind.UNKNOWN:
+    if kind is snapshot.kind or snapshot.kind is ClusterKind.UNKNOWN:
         return ""
     return (
-        f"cluster {sight.name} changed from kind {kind} to {sight.kind} after this workload was created: delete the "
-        "workload and apply it again"
+        f"cluster {snapshot.name} changed from kind {kind} to {snapshot.kind} after this workload was created: delete "
+        "the workload and apply it again"
     )
 
 
@@ -210,14 +220,14 @@ def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Obser
     )
 
 
-def _silence(sight: ClusterSnapshot) -> str:
-    errors = "; ".join(e.error for e in sight.engines if e.error)
-    return f"no engine of cluster {sight.name} has responded yet" + (f": {errors}" if errors else "")
+def _no_response_text(snapshot: ClusterSnapshot) -> str:
+    errors = "; ".join(e.error for e in snapshot.engines if e.error)
+    return f"no engine of cluster {snapshot.name} has responded yet" + (f": {errors}" if errors else "")
 
 
-def _was_left(sight: ClusterSnapshot) -> bool:
+def _is_swarm_dissolved(snapshot: ClusterSnapshot) -> bool:
     """Whether all former managers are now plain Engines, so that the Swarm's services are gone."""
-    return sight.kind in CONTAINERS and all(e.answers for e in sight.engines)
+    return snapshot.kind in CONTAINERS and all(e.answers for e in snapshot.engines)
 
 
 def _nowhere(

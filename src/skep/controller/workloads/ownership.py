@@ -28,12 +28,14 @@ from skep.system.logs import log
 
 
 PREFIX = "skep-who-keeps-"
+"""Begins the name of a probe network. The UID follows."""
 ROUND_S = 5.0
-"""Wait for an answer. It takes milliseconds, plus a second if the owner's event stream has to reconnect."""
+"""The wait for an answer. It takes milliseconds, plus a second if the owner's event stream has to reconnect."""
 ROUNDS = 2
 
 
 Lives = Callable[[], Awaitable[Collection[str]]]
+"""Returns the UIDs that this skep manages."""
 
 
 _KEPT = re.compile(r"(.*)\.of-(\w+)", re.DOTALL)
@@ -73,7 +75,6 @@ class OwnerProbes:
     """Sends ownership probes, and answers those of other controllers."""
 
     def __init__(self, clock: Clock, controller: str, lives: Lives) -> None:
-        """`lives` returns the UIDs that this skep manages."""
         self._clock = clock
         self._controller = controller
         self._lives = lives
@@ -127,7 +128,7 @@ class Owner:
     """The identity of a workload, for ownership checks.
 
     lives: UIDs of predecessors that are still being deleted.
-    keepers: without it, every foreign service is assumed to have a running owner.
+    owner_probes: without them, every foreign service is assumed to have a running owner.
     """
 
     controller: str

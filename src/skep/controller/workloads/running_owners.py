@@ -25,8 +25,9 @@ async def refuse_running_owners(engines: Sequence[Engine], controller: str, own:
     for engine in engines:
         info = await engine.info()
         for uid, workload in (await _workloads(engine, kind_of(info), controller)).items():
-            if uid and uid not in own:  # managers of one Swarm would answer each other's probes
+            if uid and uid not in own:
                 probe = OwnerProbe(uid, 0, is_swarm=kind_of(info) is ClusterKind.SWARM)
+                # One probe for each Swarm, because its managers would answer each other's probes.
                 found.setdefault((info.cluster_id or info.id, uid), (probe, engine, workload))
     probes = OwnerProbes(clock, controller, lives)
     answers = await asyncio.gather(*(probes.is_kept(probe, engine) for probe, engine, _ in found.values()))

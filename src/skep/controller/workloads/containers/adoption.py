@@ -32,7 +32,7 @@ NAMED_MAX = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class AdoptionChoice:
     """The result of choosing containers to adopt.
 
     slots: replica numbers of the chosen containers, by ID.
@@ -68,12 +68,12 @@ class Adopter:
     sources: Collection[str]
     engine: Callable[[str], Engine]
 
-    async def choose(self, place: Place, listing: Listing, unowned: Iterable[Found], hold: str) -> Choice:
+    async def choose(self, place: Place, listing: Listing, unowned: Iterable[Found], hold: str) -> AdoptionChoice:
         """Choose the containers to adopt. Jobs and workloads on `hold` adopt none."""
         offered = [f for f in unowned if container_spec.life_of(f.container) is not Life.DEAD]
         if not offered:
-            return Choice()
-        reason = "it is a job" if self.spec.restart.once else hold or _unheard(listing)
+            return AdoptionChoice()
+        reason = "it is a job" if self.spec.restart.once else (hold or _awaited_listings(listing))
         if reason or place.room <= 0:
             return choose(replace(place, room=0), offered, {f.container.id: reason for f in offered if reason})
         images = await self._images({f.source for f in offered if not f.stale})
@@ -91,6 +91,7 @@ class Adopter:
             raise RejectedError(f"container {found.name} on {source} can't be adopted: {why}")
 
     def _mismatch(self, found: Found, images: Mapping[str, str | None]) -> str:
+        """Return why the container cannot be adopted, or ""."""
         if found.stale or images[found.source] is None:
             return "its engine is unreachable"
         if found.source not in self.sources:
@@ -111,8 +112,11 @@ class Adopter:
         return image.id if image is not None else ""
 
 
-def _unheard(listing: Listing) -> str:
-    """Wait for unlisted engines. Otherwise, skep could adopt too many containers and then remove them."""
+def _awaited_listings(listing: Listing) -> str:
+    """Return the reason to wait for engines that have not been listed, or "".
+
+    Otherwise, skep could adopt too many containers and then remove them.
+    """
     return f"waiting for the container list of {', '.join(sorted(listing.unlisted))}" if listing.unlisted else ""
 
 
@@ -133,7 +137,7 @@ def place_of(
     )
 
 
-def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]) -> Choice:
+def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]) -> AdoptionChoice:
     """Assign replica numbers to containers not in `mismatches`. An adoption in flight keeps its number."""
     offered = sorted(unowned, key=_order)
     slots = {f.container.id: place.coming[f.container.id] for f in offered if f.container.id in place.coming}
@@ -146,12 +150,13 @@ def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]
         if id in slots:
             continue
         full = place.room_on is not None and held[source] >= place.room_on.get(source, 0)
-        refused[id] = mismatches.get(id, "surplus" if full or len(slots) >= place.room else "")
-        if not refused[id]:
-            del refused[id]
+        is_surplus = full or len(slots) >= place.room
+        if why := mismatches.get(id, "surplus" if is_surplus else ""):
+            refused[id] = why
+        else:
             slots[id] = next(free)
             held[source] += 1
-    return Choice(slots, refused)
+    return AdoptionChoice(slots, refused)
 
 
 def mismatch(spec: WorkloadSpec, container: Container, image_id: str) -> str:
@@ -178,7 +183,7 @@ def left_alone(workload: str, unowned: Iterable[Found], refused: Mapping[str, st
     there = sorted((f for f in unowned if container_spec.life_of(f.container) is not Life.DEAD), key=_order)
     if not there:
         return ""
-    names = ", ".join(_told(f, refused.get(f.container.id, "")) for f in there[:NAMED_MAX])
+    names = ", ".join(_describe(f, refused.get(f.container.id, "")) for f in there[:NAMED_MAX])
     more = f" and {len(there) - NAMED_MAX} more" if len(there) > NAMED_MAX else ""
     advice = "Remove them if they are not needed" if refused else "Remove them, or take over matching ones with --adopt"
     return (
@@ -187,7 +192,7 @@ def left_alone(workload: str, unowned: Iterable[Found], refused: Mapping[str, st
     )
 
 
-def _told(found: Found, why: str) -> str:
+def _describe(found: Found, why: str) -> str:
     return f"{found.container.name} on {found.source}" + (f" ({why})" if why else "")
 
 
@@ -199,14 +204,16 @@ def _order(found: Found) -> tuple[str, str, str]:
 
 
 class Adoptions:
-    """Stores adoptions under the leader's term. Writes raise StaleTermError after a change of leader."""
+    """Stores adoptions under the leader's term. Writes raise StaleTermError after a change of leader.
+
+    Without `owner_probes`, every foreign container is assumed to have a running owner.
+    """
 
     def __init__(self, store: Store, term: int | None, owner_probes: OwnerProbes | None = None) -> None:
-        """Without `owner_probes`, every foreign container is assumed to have a running owner."""
         self._store = store
         self._term = term
         self.owner_probes = owner_probes
-        self._turns: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def of(self, key: Key) -> Mapping[str, Adopted]:
         """Return the workload's adopted containers, by ID."""
@@ -214,8 +221,8 @@ class Adoptions:
 
     async def take(self, key: Key, adopted: Adopted) -> None:
         """Store an adoption. Idempotent. Raises NotReadyError if the workload was deleted or recreated (W21)."""
-        turn = self._turns.setdefault(key, asyncio.Lock())
-        async with turn:
+        lock = self._locks.setdefault(key, asyncio.Lock())
+        async with lock:
             await self._require(key, adopted.uid)
             known, version = await self._read(key)
             if adopted.id not in known or known[adopted.id].uid != adopted.uid:
@@ -223,8 +230,8 @@ class Adoptions:
 
     async def release(self, key: Key, containers: Collection[str]) -> None:
         """Forget containers that no longer exist."""
-        turn = self._turns.setdefault(key, asyncio.Lock())
-        async with turn:
+        lock = self._locks.setdefault(key, asyncio.Lock())
+        async with lock:
             known, version = await self._read(key)
             if not known.keys().isdisjoint(containers):
                 await self._write(key, (a for a in known.values() if a.id not in containers), version)

@@ -13,27 +13,35 @@ CHOICES_MAX = 10_000
 
 
 class EngineChoices:
-    """Valid for one `sight`. Workloads with the same constraints share the results."""
+    """Tells which engines a spec can run on, and why not.
 
-    def __init__(self, sight: ClusterSnapshot) -> None:
-        self.sight = sight
-        self.order = {engine.source: place for place, engine in enumerate(sight.engines)}
-        self.lost = frozenset(e.source for e in sight.engines if e.lost)
-        self.away = frozenset(e.source for e in sight.engines if not e.answers)
+    It is valid for one snapshot of the cluster. Workloads with the same constraints share the results.
+    """
+
+    def __init__(self, snapshot: ClusterSnapshot) -> None:
+        self.snapshot = snapshot
+        self.order = {engine.source: place for place, engine in enumerate(snapshot.engines)}
+        self.lost = frozenset(e.source for e in snapshot.engines if e.lost)
+        self.away = frozenset(e.source for e in snapshot.engines if not e.answers)
         """Unreachable engines, including lost ones."""
         self._fitting: dict[tuple[str, ...], tuple[tuple[EngineState, ...], tuple[EngineState, ...]]] = {}
         self._places: dict[tuple[tuple[str, ...], tuple[str, ...]], Sources] = {}
 
     def places(self, spec: WorkloadSpec, platforms: Collection[str] = ()) -> Sources:
-        """Like `container_spec.places`."""
+        """Return the eligible engines, like `container_spec.places`."""
         asked = container_spec.constraints_of(spec), tuple(platforms)
         if asked not in self._places:
             self._places[asked] = Sources(container_spec.places(spec, self._of(spec)[0], platforms))
         return self._places[asked]
 
     def refusal(self, spec: WorkloadSpec) -> str:
-        """Like `container_spec.refusal`. Only the text of a refusal needs all engines."""
-        return container_spec.refusal(spec, self._of(spec)[1]) and container_spec.refusal(spec, self.sight.engines)
+        """Return why the engines cannot run the spec, like `container_spec.refusal`.
+
+        Samples show whether there is a refusal. Only its text needs all engines.
+        """
+        if not container_spec.refusal(spec, self._of(spec)[1]):
+            return ""
+        return container_spec.refusal(spec, self.snapshot.engines)
 
     def is_refused_for_good(self, spec: WorkloadSpec) -> bool:
         return container_spec.is_refused_for_good(spec, self._of(spec)[1])
@@ -48,10 +56,11 @@ class EngineChoices:
             fitting = []
             samples = []
             sorts = Counter[object]()
-            for engine in self.sight.engines:
+            for engine in self.snapshot.engines:
                 if fits := container_spec.fits(spec, engine):
                     fitting.append(engine)
-                sorts[sort := (engine.kind, engine.heard, engine.api_version, fits)] += 1
+                sort = (engine.kind, engine.heard, engine.api_version, fits)
+                sorts[sort] += 1
                 if sorts[sort] <= 2:
                     samples.append(engine)
             self._fitting[constraints] = tuple(fitting), tuple(samples)

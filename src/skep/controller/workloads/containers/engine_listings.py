@@ -18,15 +18,15 @@ LISTED_AT_ONCE = 64
 """Concurrent listings of whole engines. With more, decoding the responses would use up PATIENCE_S."""
 
 
-class PatientCalls:
+class ListingCalls:
     """Runs listings on a cluster's engines, and records whether the engines respond.
 
     A late engine gets no second request meanwhile. If it does respond, it gets a longer timeout from then on, so that a
     slow engine does not stay unreachable forever.
     """
 
-    def __init__(self, book: StaticClusters, cluster: str) -> None:
-        self._book = book
+    def __init__(self, static: StaticClusters, cluster: str) -> None:
+        self._static = static
         self._cluster = cluster
         self._late: dict[str, asyncio.Task[bool]] = {}
         self._slow: set[str] = set()
@@ -50,15 +50,16 @@ class PatientCalls:
         return False
 
     async def _ask(self, source: str, listing: Callable[[], Awaitable[None]]) -> bool:
+        """Run the listing for at most LISTING_S, and report to the cluster whether the engine has responded."""
         try:
             async with asyncio.timeout(LISTING_S):
                 await listing()
         except (SkepError, TimeoutError) as error:
             self._slow.discard(source)
             reason = str(error) or f"no list of containers within {LISTING_S:.0f} s"
-            self._book.doubt(self._cluster, source, reason)
+            self._static.doubt(self._cluster, source, reason)
             return False
-        self._book.heard(self._cluster, source)
+        self._static.heard(self._cluster, source)
         return True
 
 
@@ -76,18 +77,18 @@ NO_LISTING = WholeListing({})
 class EngineListings:
     """Lists all workloads' containers with one call for each engine of a cluster, and updates their locations."""
 
-    def __init__(self, book: StaticClusters, cluster: str) -> None:
-        self._book = book
+    def __init__(self, static: StaticClusters, cluster: str) -> None:
+        self._static = static
         self._cluster = cluster
-        self._calls = PatientCalls(book, cluster)
-        self._locations = book.locations(cluster)
+        self._calls = ListingCalls(static, cluster)
+        self._locations = static.locations(cluster)
         self._catching_up = asyncio.Lock()
 
     async def of_round(self, round: rounds.Round) -> WholeListing:
         """The round's listing of all reachable engines."""
 
         async def listing() -> WholeListing:
-            return await self._take([e.source for e in self._book.known(self._cluster).engines if e.answers])
+            return await self._take([e.source for e in self._static.known(self._cluster).engines if e.answers])
 
         return await round.once((self._cluster, "containers"), listing)
 
@@ -97,10 +98,11 @@ class EngineListings:
         if not locations.due:
             return frozenset()
         async with self._catching_up:
-            taken = await self._take(sorted(s for s in locations.due if self._book.answers(self._cluster, s)))
+            taken = await self._take(sorted(s for s in locations.due if self._static.answers(self._cluster, s)))
         return taken.silent | (locations.due - locations.listed)
 
     async def _take(self, sources: Sequence[str]) -> WholeListing:
+        """List all workloads' containers on these engines, at most LISTED_AT_ONCE at a time."""
         containers: dict[str, Mapping[str, Sequence[Container]]] = {}
         silent: set[str] = set()
         waiting = iter(sources)
@@ -108,7 +110,7 @@ class EngineListings:
         async def listing(source: str) -> None:
             began = self._locations.tick()
             found: dict[str, list[Container]] = {}
-            for container in await self._book.engine(self._cluster, source).containers({STATE_LABEL: ""}):
+            for container in await self._static.engine(self._cluster, source).containers({STATE_LABEL: ""}):
                 found.setdefault(container.labels.get(STATE_LABEL, ""), []).append(container)
             self._locations.replace(source, found, began)
             containers[source] = found

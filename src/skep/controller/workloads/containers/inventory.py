@@ -13,7 +13,7 @@ from functools import partial
 from skep.controller.clusters.static import PROBES_MIN, Brake, Silence, StaticClusters, judge
 from skep.controller.loop import rounds
 from skep.controller.workloads.containers.engine_choices import EngineChoices
-from skep.controller.workloads.containers.engine_listings import NO_LISTING, EngineListings, PatientCalls, WholeListing
+from skep.controller.workloads.containers.engine_listings import NO_LISTING, EngineListings, ListingCalls, WholeListing
 from skep.controller.workloads.containers.kept_volumes import KeptVolumes
 from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
 from skep.model.errors import UnavailableError
@@ -24,7 +24,7 @@ from skep.planner.render import container_spec, service_spec
 
 
 @dataclass(frozen=True, slots=True)
-class Away:
+class NodeOutages:
     """Unreachable and lost nodes, by name. `partitioned`: too many are unreachable to declare more lost (W36)."""
 
     silent: frozenset[str] = frozenset()
@@ -50,7 +50,7 @@ class DownNodes:
         self._since_s = {node: self._since_s.get(node, now_s) for node in down}
         self._lost &= set(down)
 
-    def judged(self, nodes: Mapping[str, bool]) -> Away:
+    def judged(self, nodes: Mapping[str, bool]) -> NodeOutages:
         """Classify the nodes, given whether each is reachable. Empty nodes count only to detect a partition."""
         now_s = self._now_s()
         unreached = {*self._since_s, *(node for node, reached in nodes.items() if not reached)}
@@ -61,7 +61,7 @@ class DownNodes:
         loss = judge(silences, len(nodes.keys() | unreached), self._brake, now_s)
         self._lost = loss.lost
         self._brake = loss.brake
-        return Away(frozenset(self._since_s) - loss.lost, loss.lost, loss.partitioned)
+        return NodeOutages(frozenset(self._since_s) - loss.lost, loss.lost, loss.partitioned)
 
 
 # --- The cache of a classic Swarm
@@ -91,7 +91,9 @@ class UnlistedContainers:
 
     def made(self, container: str, request: str) -> None:
         """Record a new container that the cache may not show yet."""
-        for name in (container, request) if self.is_possible else ():
+        if not self.is_possible:
+            return
+        for name in (container, request):
             self._made.setdefault(name, self._now_s() + self._age_s)
         while len(self._made) > REMEMBERED_MAX:
             del self._made[next(iter(self._made))]
@@ -191,51 +193,56 @@ class Listing:
 class ClusterEngines:
     """The state that all workloads on one cluster share."""
 
-    def __init__(self, book: StaticClusters, cluster: str) -> None:
-        self.listings = EngineListings(book, cluster)
+    def __init__(self, static: StaticClusters, cluster: str) -> None:
+        self.listings = EngineListings(static, cluster)
         self._choices: EngineChoices | None = None
 
-    def choices(self, sight: ClusterSnapshot) -> EngineChoices:
-        if self._choices is None or self._choices.sight is not sight:
-            self._choices = EngineChoices(sight)
+    def choices(self, snapshot: ClusterSnapshot) -> EngineChoices:
+        if self._choices is None or self._choices.snapshot is not snapshot:
+            self._choices = EngineChoices(snapshot)
         return self._choices
 
 
 class ContainerInventory:
-    """The in-memory inventory of one workload's containers on one cluster."""
+    """The in-memory inventory of one workload's containers on one cluster.
+
+    `labels` distinguish this skep's containers from others with the workload's name. `hidden` tracks those that a
+    classic Swarm may not list yet.
+    """
 
     def __init__(
         self,
-        book: StaticClusters,
+        static: StaticClusters,
         cluster: str,
         workload: str,
         labels: Mapping[str, str],
         hidden: UnlistedContainers,
         shared: ClusterEngines | None = None,
     ) -> None:
-        """`labels` distinguish this skep's containers from others with the workload's name."""
         self.cluster = cluster
         self.hidden = hidden
         self.volumes = KeptVolumes(workload)
-        self._book = book
+        self._static = static
         self._workload = workload
         self._labels = labels
-        self._down = DownNodes(book.now_s)
+        self._down = DownNodes(static.now_s)
         self._caches: dict[str, _EngineCache] = {}
-        self._calls = PatientCalls(book, cluster)
-        self._shared = shared or ClusterEngines(book, cluster)
+        self._calls = ListingCalls(static, cluster)
+        self._shared = shared or ClusterEngines(static, cluster)
 
-    async def take(self, sight: ClusterSnapshot, busy: Collection[str] = ()) -> Listing:
+    async def take(self, snapshot: ClusterSnapshot, busy: Collection[str] = ()) -> Listing:
         """List the reachable engines concurrently. Unreachable and late engines keep their last known containers.
 
         In a large cluster, only the engines that may hold a container are listed. `busy` have actions in flight.
         """
         round = rounds.current()
-        is_large = self._book.is_large(self.cluster)
+        is_large = self._static.is_large(self.cluster)
         shares = round is not None and (is_large or len(round.page(self._workload)) > 1)
         whole = await self._shared.listings.of_round(round) if round and shares else NO_LISTING
-        late = whole.silent | await self._shared.listings.catch_up() if is_large else whole.silent
-        choices = self._shared.choices(sight)
+        late = whole.silent
+        if is_large:
+            late = late | await self._shared.listings.catch_up()
+        choices = self._shared.choices(snapshot)
         sources = self._holding(choices, busy) if is_large else list(choices.order)
         asked = [source for source in sources if source not in choices.away and source not in late]
         answers = await self._answers(asked, whole)
@@ -243,30 +250,30 @@ class ContainerInventory:
         silent = (choices.away | late | {source for source in asked if not answers[source]}) - lost
         found = self._found([source for source in sources if source not in lost], silent)
         unlisted = set(sources) - choices.away if self.hidden.any() else set(filter(self._is_unlisted, silent))
-        away = self._away(sight)
+        away = self._away(snapshot)
         there = tuple(f for f in found if f.container.node not in away.lost)
-        partitioned = sight.partitioned or away.partitioned
+        partitioned = snapshot.partitioned or away.partitioned
         return Listing(there, silent | away.silent, frozenset(unlisted), lost | away.lost, partitioned)
 
-    async def last_seen(self, sight: ClusterSnapshot) -> list[Container]:
+    async def last_seen(self, snapshot: ClusterSnapshot) -> list[Container]:
         """Return the known containers. Lists them only if that has never succeeded."""
         if not self._caches:
-            await self.take(sight)
+            await self.take(snapshot)
         return [container for cache in self._caches.values() for container in cache.containers.values()]
 
     def _holding(self, choices: EngineChoices, busy: Collection[str]) -> list[str]:
         """The engines that may hold a container of this workload, in the order of the settings."""
         known = (source for source, cache in self._caches.items() if cache.containers)
-        sources = {*known, *busy, *self._book.locations(self.cluster).of(self._workload)}
+        sources = {*known, *busy, *self._static.locations(self.cluster).of(self._workload)}
         return sorted((source for source in sources if source in choices.order), key=choices.order.__getitem__)
 
     def _is_unlisted(self, source: str) -> bool:
         """Whether the engine may hold containers that this process has never seen."""
         if source in self._caches:
             return False
-        locations = self._book.locations(self.cluster)
+        locations = self._static.locations(self.cluster)
         is_empty = source in locations.listed and source not in locations.of(self._workload)
-        return not (is_empty and self._book.is_large(self.cluster))
+        return not (is_empty and self._static.is_large(self.cluster))
 
     async def _answers(self, sources: Sequence[str], whole: WholeListing) -> Mapping[str, bool]:
         """Update the inventory, and return whether each engine responded in time."""
@@ -284,20 +291,21 @@ class ContainerInventory:
         """Take the engine's part of a shared listing, unless a container needs a closer look."""
         cache = self._caches.get(source, _EngineCache())
         listed = self._listed(cache, answer)
-        if self._doubted(cache, listed, self._book.changed(self.cluster, source, listed)):
+        if self._doubted(cache, listed, self._static.changed(self.cluster, source, listed)):
             return False
         self._note_listed(listed)
         self._caches[source] = cache
         _merge(cache, listed, {})
         return True
 
-    def _away(self, sight: ClusterSnapshot) -> Away:
+    def _away(self, snapshot: ClusterSnapshot) -> NodeOutages:
         """Classify a classic Swarm's nodes. Probes the manager again to detect a partition before any is lost."""
         if not self.hidden.is_possible:
-            return Away()
-        away = self._down.judged({node: reached for e in sight.engines for node, reached in e.nodes})
-        for engine in sight.engines if away.silent else ():
-            self._book.suspect(self.cluster, engine.source)
+            return NodeOutages()
+        away = self._down.judged({node: reached for e in snapshot.engines for node, reached in e.nodes})
+        if away.silent:
+            for engine in snapshot.engines:
+                self._static.suspect(self.cluster, engine.source)
         return away
 
     def _found(self, sources: Sequence[str], silent: Collection[str]) -> tuple[Found, ...]:
@@ -311,8 +319,8 @@ class ContainerInventory:
     def made(self, source: str, container: Container) -> None:
         """Record a new container, overriding stale listings. An engine's first listing is always trusted."""
         self.hidden.made(container.id, container.labels.get(container_spec.REQUEST_LABEL, ""))
-        if self._book.is_large(self.cluster):
-            self._book.locations(self.cluster).note(source, self._workload)
+        if self._static.is_large(self.cluster):
+            self._static.locations(self.cluster).note(source, self._workload)
         cache = self._caches.get(source)
         if cache is not None and not cache.doubts(container):
             cache.containers[container.id] = container
@@ -332,18 +340,20 @@ class ContainerInventory:
         return self._caches.get(source) or _EngineCache()
 
     async def _list(self, source: str) -> None:
-        engine = self._book.engine(self.cluster, source)
+        """List the workload's containers on one engine, inspect the doubtful ones, and update the inventory."""
+        engine = self._static.engine(self.cluster, source)
         answer = await engine.containers({service_spec.STATE_LABEL: self._workload})
         # Read after the response, to include containers created or removed during the request.
         cache = self._caches.get(source, _EngineCache())
         listed = self._listed(cache, answer)
         self._note_listed(listed)
-        doubted = self._doubted(cache, listed, self._book.pop_changed(self.cluster, source, listed))
+        doubted = self._doubted(cache, listed, self._static.pop_changed(self.cluster, source, listed))
         looks = await asyncio.gather(*(self._inspect(source, cache.containers.get(id) or listed[id]) for id in doubted))
         self._caches[source] = cache
         _merge(cache, listed, dict(zip(doubted, looks, strict=True)))
 
     def _listed(self, cache: _EngineCache, answer: Sequence[Container]) -> dict[str, Container]:
+        """Keep the containers of an engine's answer that matter to this workload, by ID."""
         return {c.id: cache.with_cause(c) for c in answer if _counts(c) and self._concerns(c)}
 
     def _note_listed(self, listed: Mapping[str, Container]) -> None:
@@ -369,12 +379,12 @@ class ContainerInventory:
     async def _inspect(self, source: str, known: Container) -> Container | None:
         """Inspect a container. A classic Swarm fails if the node is down, and reports uncached ones as missing."""
         try:
-            found = await self._book.engine(self.cluster, source).container(known.id)
+            found = await self._static.engine(self.cluster, source).container(known.id)
         except UnavailableError:
             if not self.hidden.is_possible:
                 raise
             return _unsure_of(known)
-        if found is not None or self._book.is_destroyed(self.cluster, source, known.id):
+        if found is not None or self._static.is_destroyed(self.cluster, source, known.id):
             return found
         if self.hidden.misses(known.id):
             return known if self.hidden.may_hide(known.id) else _unsure_of(known)

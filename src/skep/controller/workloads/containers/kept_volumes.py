@@ -1,4 +1,7 @@
-"""Passes the anonymous volumes of a stack's service on a plain Engine from each container to its replacement."""
+"""Passes the anonymous volumes of a stack's service on a plain Engine from each container to its replacement.
+
+Here a *set* is the anonymous volumes of one replica, and has a number.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -48,6 +51,8 @@ class KeptVolumes:
             yield anonymous_volumes.with_volumes(body, names)
 
     def _choose(self, body: JsonObject, containers: Sequence[Container], kept: Sequence[KeptVolume], size: int) -> int:
+        """Return the number of a free set, preferably that of the replica's last container."""
+
         def shares(container: Container, label: str) -> bool:
             return container.labels.get(label) == value_at(body, "Labels", label)
 

@@ -1,4 +1,8 @@
-"""Observes, creates, updates and removes the service of one workload."""
+"""Observes, creates, updates and removes the service of one workload.
+
+Some parts of a live service are not from its spec: *pins*, which keep it on the node of its volumes, the constraints of
+a drain, and a user's stop. They are hidden before the service is compared with the spec, and added to each update.
+"""
 
 import contextlib
 import random
@@ -123,7 +127,11 @@ STOPPING_POLL_S = 0.5
 
 
 class ServiceActuator:
-    """Implements ports.Actuator for one workload. `tasks` and `template` are as last observed, for status views."""
+    """Implements ports.Actuator for one workload, whose only member is its service.
+
+    Each reconcile gets a new one, so `timers` and `results` are shared between them. `tasks` and `template` are as last
+    observed, for status views.
+    """
 
     def __init__(
         self,
@@ -135,11 +143,10 @@ class ServiceActuator:
         keep_log: service_canary.KeepLog | None = None,
         results: LastResults | None = None,
     ) -> None:
-        """`timers` and `results` are shared between reconciles."""
         self._timers = timers or Timers()
         self._results = results or LastResults()
         self._keep_log = keep_log
-        self.workload = self._workload = workload
+        self.workload = workload
         self._clusters = clusters
         self._clock = clock
         self._rng = rng
@@ -147,14 +154,16 @@ class ServiceActuator:
         self._expects_canary = False
         self._is_leaving = False
         self._observed: Service | None = None
+        """The last observed service, without its pins, its stop and the effects of drains."""
         self._live: tuple[Service, Sequence[Task]] | None = None
+        """The same service as the Swarm has it, with all its tasks."""
         self.tasks: tuple[Task, ...] = ()
         self.template = ""
         self.pins = ServicePins()
 
     async def observe(self, desired: Desired) -> Observed:
         observed = await self._observe_on_any_manager(desired)
-        workload = self._workload
+        workload = self.workload
         if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
             observed = self._with_request(observed)
             observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
@@ -163,8 +172,14 @@ class ServiceActuator:
         return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
 
     def _with_request(self, observed: Observed) -> Observed:
-        """A service is outdated until a user's start or restart has reached it."""
-        if not (observed.members and self._live and (request := self._request(*self._live))):
+        """Add a user's start or restart to the observation.
+
+        A service is outdated until a user's start or restart has reached it.
+        """
+        if not observed.members or not self._live:
+            return observed
+        request = self._request(*self._live)
+        if not request:
             return observed
         [member] = observed.members
         member = replace(member, fingerprint="", health=Health.UNHEALTHY, drift=(*member.drift, request))
@@ -176,7 +191,7 @@ class ServiceActuator:
         """STARTED or RESTARTED if the next update must create new tasks, otherwise empty."""
         if is_stopped(live.spec):
             return STARTED
-        workload = self._workload
+        workload = self.workload
         is_due = workload.awaits_restart(live) and (workload.is_server or not has_completed(live, tasks))
         return RESTARTED if is_due else ""
 
@@ -189,11 +204,11 @@ class ServiceActuator:
         return service_stops.as_stopped(member, left, nodes, is_due=self._needs_stop(live, tasks))
 
     def _needs_stop(self, live: Service, tasks: Sequence[Task]) -> bool:
-        return service_stops.needs_stop(live, tasks, has_completed=bool(self._workload.completed_of))
+        return service_stops.needs_stop(live, tasks, has_completed=bool(self.workload.completed_of))
 
     def _vanished(self, desired: Desired) -> Observed:
         """The observation without a service. The fingerprint is empty while a secret, config or network is missing."""
-        workload = self._workload
+        workload = self.workload
         if not workload.completed_of or desired.fingerprint not in ("", workload.completed_of):
             return Observed()
         member = Member(workload.spec.name, SLOT, workload.completed_of, source=workload.cluster)
@@ -201,7 +216,7 @@ class ServiceActuator:
 
     def _with_outside_changes(self, observed: Observed, desired: Desired) -> Observed:
         """Withhold the repairs that would run a completed service again, and report what other tools keep changing."""
-        workload = self._workload
+        workload = self.workload
         found = self._observed
         [member] = observed.members
         spec = workload.spec
@@ -221,7 +236,8 @@ class ServiceActuator:
         return replace(observed, drifted=notice)
 
     async def _with_advice(self, member: Member) -> Member:
-        workload = self._workload
+        """Add the likely cause and the remedy to a member whose image cannot be pulled."""
+        workload = self.workload
         if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
             return member
         images = workload.group_images
@@ -241,7 +257,8 @@ class ServiceActuator:
         return replace(member, detail="; ".join(filter(None, [member.detail, *advice])), cause=cause)
 
     async def _observe_on_any_manager(self, desired: Desired) -> Observed:
-        workload = self._workload
+        """Observe the service, and try a second manager if the first fails. After that, the service is unknown."""
+        workload = self.workload
         if workload.gone or (workload.engine is None and not workload.formed):
             return Observed()
         if workload.engine is None:
@@ -256,30 +273,34 @@ class ServiceActuator:
         try:
             # This manager may be cut off from the leader, so try another one.
             engine = await self._clusters.manager(workload.cluster)
-            self.workload = self._workload = replace(workload, engine=engine)
+            self.workload = replace(workload, engine=engine)
             return await self._observe_confirmed(engine, desired)
         except (UnavailableError, NotFoundError, NotReadyError) as error:
             self._clusters.doubt(workload.cluster)
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
 
     async def _observe_confirmed(self, engine: Engine, desired: Desired) -> Observed:
+        """Observe the service. If one that has run is missing, make sure that the manager is still of its Swarm."""
         observed = await self._observe(engine, desired)
-        if self._workload.has_run and not observed.members:
-            await self._clusters.confirm(self._workload.cluster, engine)
+        if self.workload.has_run and not observed.members:
+            await self._clusters.confirm(self.workload.cluster, engine)
         return observed
 
     async def _observe(self, engine: Engine, desired: Desired) -> Observed:
-        workload = self._workload
+        """Read the service and its tasks, and judge its release: healthy, failed, or in need of a canary."""
+        workload = self.workload
         found = await self._find(engine, workload)
-        found, tasks = await self._with_tasks(engine, found) if found else (None, ())
-        needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
-        nodes = await service_pages.nodes_of(engine, found) if found and needs_nodes else ()
-        interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
-        needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
-        self.tasks = tuple(tasks)
-        self.template = found.template if found else ""
         if found is None:
+            self.tasks = ()
+            self.template = ""
             return Observed()
+        found, tasks = await self._with_tasks(engine, found)
+        needs_nodes = service_status.needs_nodes(workload.spec, found, tasks)
+        nodes = await service_pages.nodes_of(engine, found) if needs_nodes else ()
+        interrupted = service_status.is_interrupted(found, tasks, nodes)
+        needs_undo = not interrupted and await self._needs_undo(engine, found, tasks)
+        self.tasks = tuple(tasks)
+        self.template = found.template
         last = workload.last_complete
         in_old_mode = last is not None and service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
         spec = last.spec if last and in_old_mode else workload.spec
@@ -302,35 +323,41 @@ class ServiceActuator:
         if self._expects_canary:
             member = replace(member, canary="started" if self._has_canary(desired) else "needed")
         # A failed release is reported after it has been undone.
-        return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
+        if needs_undo:
+            member = replace(member, drift=(FAILED,), rolled_back=False)
+        return Observed((member,))
 
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
         """The service without its pins, its stop and the effects of drains in progress, and its tasks."""
         spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
-        spec = without_stop(spec, self._workload.spec.count)
+        spec = without_stop(spec, self.workload.spec.count)
         self._is_leaving = bool(nodes_left(found.spec))
         self._live = found, await service_pages.tasks_of(engine, found)
         tasks = await self._explained(engine, service_status.current_run(*self._live))
-        state = service_status.update_state(self._workload.spec, found, tasks)
+        state = service_status.update_state(self.workload.spec, found, tasks)
         self._observed = replace(found, spec=spec, update_state=state)
         return self._observed, tasks
 
     def _login(self, found: Service | None) -> Login:
         """The login to send with an update, or to create the service with."""
-        return Login(None, {LOGIN_LABEL: self._workload.login} if self._workload.login else {})
+        return Login(None, {LOGIN_LABEL: self.workload.login} if self.workload.login else {})
 
     def _wants_renewal(self, found: Service, tasks: Sequence[Task], counts: TaskCounts) -> bool:
-        """`found` is as observed: without the constraints of a drain."""
+        """Whether the service needs an update for a changed registry login.
+
+        `found` is as observed: without the constraints of a drain.
+        """
         login = replace(self._login(found), is_urgent=counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED)
         return wants_renewal(found, tasks, login) and (login.is_urgent or not self._is_leaving)
 
     def _own(self, found: Service) -> Service:
         """The service without the constraints of pins, drains and a stop."""
         spec = self.pins.hidden(without_drains(found).spec)
-        return replace(found, spec=without_stop(spec, self._workload.spec.count))
+        return replace(found, spec=without_stop(spec, self.workload.spec.count))
 
     async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
-        workload = self._workload
+        """Add the causes that Swarm does not report to the tasks' errors: a server's exit, and lack of memory."""
+        workload = self.workload
         if workload.is_server:
             reason = partial(service_status.exit_reason, workload.spec)
             tasks = [replace(task, error=reason(task)) if task.state == "complete" else task for task in tasks]
@@ -340,7 +367,7 @@ class ServiceActuator:
 
     async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
         """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
-        spec = self._workload.spec
+        spec = self.workload.spec
         if spec.restart.once or UNDONE_LABEL in found.labels or left_fields.is_scheduled(found.spec):
             return False
         is_stopped = found.update_state == "paused" or service_undo.crashes_late(found, tasks, spec.updating)
@@ -348,20 +375,21 @@ class ServiceActuator:
         return has_failed and await self._undo_target(engine, found, tasks) is not None
 
     def _elapsed_s(self, timer: str, state: object) -> float:
-        return self._timers.elapsed_s(self._workload.spec.key, timer, state, self._clock.monotonic_s())
+        return self._timers.elapsed_s(self.workload.spec.key, timer, state, self._clock.monotonic_s())
 
     def _lasts(self, fault: str, found: Service, *, holds: bool) -> bool:
         """Whether a fault has lasted too long. An update of the service gives Swarm that time again."""
         return self._elapsed_s(fault, holds and (found.version,)) >= CATCH_UP_S
 
     def _stays_miscounted(self) -> bool:
+        """Whether Swarm has kept the wrong number of tasks for CATCH_UP_S."""
         assert self._live is not None
         live, tasks = self._live
-        return self._lasts(MISCOUNTED, live, holds=service_status.is_miscounted(self._workload.spec, live, tasks))
+        return self._lasts(MISCOUNTED, live, holds=service_status.is_miscounted(self.workload.spec, live, tasks))
 
     def _is_incomplete(self, found: Service) -> bool:
         """Whether the service has another template or Mode than the last fully rolled-out revision."""
-        last = self._workload.last_complete
+        last = self.workload.last_complete
         return last is not None and (
             service_spec.modes_differ(found.spec, last.rendered[FORMAT])
             or any(path.startswith("TaskTemplate") for path in last.changed(self._own(found), ""))
@@ -369,10 +397,10 @@ class ServiceActuator:
 
     def _unmonitored(self, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
         """The new tasks that skep monitors because Swarm does not: after a change of Mode, or from 0 replicas."""
-        if service_spec.tolerates_failures(self._workload.spec.updating) or not self._is_incomplete(found):
+        if service_spec.tolerates_failures(self.workload.spec.updating) or not self._is_incomplete(found):
             return ()
-        new = service_undo.unmonitored(found, tasks, self._workload.accepted_s)
-        return [t for t in new if t.state != "complete" or not self._workload.spec.restart.may_complete]
+        new = service_undo.unmonitored(found, tasks, self.workload.accepted_s)
+        return [t for t in new if t.state != "complete" or not self.workload.spec.restart.may_complete]
 
     def _fails_to_start(self, found: Service, tasks: Sequence[Task]) -> bool:
         return service_undo.fails_to_start(found, tasks, self._unmonitored(found, tasks))
@@ -380,7 +408,7 @@ class ServiceActuator:
     async def _undo_target(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> JsonObject | None:
         """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
         known = await engine.earlier_specs(found.id)
-        last = self._workload.last_complete
+        last = self.workload.last_complete
         if last is not None and self._is_incomplete(found):
             own = self._own(found)
             spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
@@ -398,7 +426,8 @@ class ServiceActuator:
         return named if await workload.owner.inherits(named, engine) else None
 
     def _changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
-        workload = self._workload
+        """Return the paths at which the service differs from the spec. The result is cached between reconciles."""
+        workload = self.workload
         wanted = (fingerprint, workload.spec, workload.rendered, workload.drops_grace, workload.released)
         inputs = (found.spec, found.labels, *wanted)
         return self._results.of(workload.spec.key, "changed", inputs, lambda: workload.changed(found, fingerprint))
@@ -413,6 +442,7 @@ class ServiceActuator:
         interrupted: bool,
         renewed: bool,
     ) -> Member:
+        """Describe the service for the planner. Its `drift` has the differing paths, and then the needed repairs."""
         # A service with an earlier uid counts as outdated, so that it gets the current uid.
         is_of_now = found.labels.get(UID_LABEL, workload.owner.uid) == workload.owner.uid
         applied = found.labels.get(FINGERPRINT_LABEL, "") if is_of_now else ""
@@ -422,6 +452,14 @@ class ServiceActuator:
         changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
         if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):
             changed = ("Mode", *changed)
+        repairs = {
+            INTERRUPTED: interrupted,
+            MOVED: counted.stranded,
+            DOUBLED: self._lasts(DOUBLED, found, holds=counted.doubled and not busy),
+            MISCOUNTED: self._stays_miscounted(),
+            STALE_CANARY: self._canary is not None and applied == desired.fingerprint,
+            RENEWED: renewed,
+        }
         return Member(
             id=found.id,
             slot=SLOT,
@@ -431,15 +469,7 @@ class ServiceActuator:
             source=workload.cluster,
             created_s=found.created_s,
             spec_ms=spec_ms_of(found.labels),
-            drift=(
-                *changed,
-                *[INTERRUPTED] * interrupted,
-                *[MOVED] * counted.stranded,
-                *[DOUBLED] * self._lasts(DOUBLED, found, holds=counted.doubled and not busy),
-                *[MISCOUNTED] * self._stays_miscounted(),
-                *[STALE_CANARY] * (self._canary is not None and applied == desired.fingerprint),
-                *[RENEWED] * renewed,
-            ),
+            drift=(*changed, *(repair for repair, is_needed in repairs.items() if is_needed)),
             rolled_back=undone,
             running=counted.running,
             wanted=counted.wanted,
@@ -462,6 +492,7 @@ class ServiceActuator:
         await self._create(with_platforms({}, spec, workload.platforms), advance)
 
     async def _create(self, spec: JsonObject, advance: Advance) -> None:
+        """Create the service. If it writes data, first wait until the containers of a removed one have stopped."""
         workload, engine = self._ready()
         login = self._login(None)
         await advance(Phase.PROVISION)
@@ -478,11 +509,11 @@ class ServiceActuator:
     def _conflict(self, service: Service) -> str:
         """The error for a service name that is already taken (W25)."""
         whose = "that skep did not create"
-        owner = self._workload.owner
+        owner = self.workload.owner
         if owner.is_of_this_name(service):
             whose = f"that is managed by another running skep with the controller name {owner.controller}"
         return NAME_CONFLICT(
-            why=f"cluster {self._workload.cluster} has a service {service.name} {whose}; "
+            why=f"cluster {self.workload.cluster} has a service {service.name} {whose}; "
             "remove it, choose another name, or take it over with --adopt"
         )
 
@@ -490,8 +521,11 @@ class ServiceActuator:
         raise BugError("a service is started by an update")
 
     async def stop(self, desired: Desired, member: Member) -> None:
-        """Change nothing else of the live spec, so that a stop needs no image, secret or volume."""
-        engine = self._workload.engine
+        """Send a user's stop to the service.
+
+        Change nothing else of the live spec, so that a stop needs no image, secret or volume.
+        """
+        engine = self.workload.engine
         assert engine is not None
 
         async def send(found: Service) -> None:
@@ -505,10 +539,11 @@ class ServiceActuator:
         await self._on_newest(engine, send)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        """Release a new template or repair drift. A failed release is undone first, and a canary may come next."""
         if FAILED in member.drift and entry.reason is Reason.DRIFTED:
             await self._undo(advance)
             return
-        if entry.reason is Reason.OUTDATED and not self._workload.spec.restart.once:
+        if entry.reason is Reason.OUTDATED and not self.workload.spec.restart.once:
             await self._undo(advance)
         is_failed = bool(member.failed) and member.fingerprint == desired.fingerprint
         # Repairing drift does not run a failed job again (W54).
@@ -518,7 +553,7 @@ class ServiceActuator:
         await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
 
     def _needs_canary(self, desired: Desired, found: Service, tasks: Sequence[Task]) -> bool:
-        workload = self._workload
+        workload = self.workload
         if not workload.rendered or not any(t.runs for t in tasks):
             return False
         changed = workload.changed(self._own(found), desired.fingerprint)
@@ -553,6 +588,10 @@ class ServiceActuator:
         return False
 
     async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
+        """Start or check the canary. Returns its error, or "" if the release may go ahead.
+
+        Raises NotReadyError while it is being watched.
+        """
         workload, engine = self._ready()
         if not self._has_canary(desired):
             await self._remove_canary(engine)
@@ -562,9 +601,8 @@ class ServiceActuator:
             if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
                 await self._read_canary_log([task] if error else [])
                 return error
-        starting_s = self._elapsed_s(
-            "canary start", self._canary and not any(t.runs for t in tasks) and self._canary.id
-        )
+        starting_id = self._canary.id if self._canary and not any(task.runs for task in tasks) else ""
+        starting_s = self._elapsed_s("canary start", starting_id)
         if 0 < desired.limits.progress_s <= starting_s:
             state = tasks[-1].state if tasks else "missing"
             await self._read_canary_log(tasks[-1:])
@@ -583,7 +621,7 @@ class ServiceActuator:
 
     async def discard_canary(self) -> None:
         """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""
-        workload = self._workload
+        workload = self.workload
         if workload.engine is not None and (self._canary or self._expects_canary):
             canary = await service_named(workload.engine, service_spec.canary_name(workload.spec.name))
             if canary is not None and workload.owner.owns(canary):
@@ -602,16 +640,18 @@ class ServiceActuator:
     async def _undo(self, advance: Advance) -> None:
         """Undo a failed or stalled release. Waits for the old replicas, because the next release may fail too."""
         _, engine = self._ready()
-        found = await self._find(engine, self._workload)
+        found = await self._find(engine, self.workload)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
         if found is None or left_fields.is_scheduled(found.spec):
             return
         await advance(Phase.BEGUN)
         is_stalled = service_undo.is_stalled(found, tasks)
         is_unfit = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
-        if UNDONE_LABEL not in found.labels and is_unfit and (before := await self._undo_target(engine, found, tasks)):
+        needs_undo = is_unfit and UNDONE_LABEL not in found.labels
+        before = await self._undo_target(engine, found, tasks) if needs_undo else None
+        if before:
             explained = await self._explained(engine, tasks)
-            counted = service_status.counted(self._workload.spec, found, explained, (), self._clock.wall_s())
+            counted = service_status.counted(self.workload.spec, found, explained, (), self._clock.wall_s())
             why = counted.trouble.text or found.update_message
             stops_first = not service_undo.serves_in_part(found, tasks)
             spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
@@ -628,7 +668,7 @@ class ServiceActuator:
 
     async def _on_newest(self, engine: Engine, send: Callable[[Service], Awaitable[None]]) -> None:
         """Read the service and call `send`. Start over after a version conflict."""
-        workload = self._workload
+        workload = self.workload
         for _ in range(TRIES):
             found = await self._find(engine, workload)
             if found is None:
@@ -644,6 +684,7 @@ class ServiceActuator:
     async def _apply_to(
         self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
     ) -> None:
+        """Send the spec as an update of the service `found`. Raises ConflictError if that is no longer current."""
         workload, engine = self._ready()
         await self._remove_canary(engine)
         drained = await drained_nodes(engine, found)
@@ -667,12 +708,8 @@ class ServiceActuator:
         workload, engine = self._ready()
         spec = self.pins.on_update(spec, found.spec, replaces=replaces)
         ahead = with_pins(found.spec, pins_of(spec))
-        if (
-            ahead != found.spec
-            and replaces
-            and not workload.spec.restart.once
-            and await send_update(engine, found, ahead)
-        ):
+        must_send_ahead = ahead != found.spec and replaces and not workload.spec.restart.once
+        if must_send_ahead and await send_update(engine, found, ahead):
             raise ConflictError(f"service {found.name} has been pinned")
         return spec
 
@@ -680,7 +717,8 @@ class ServiceActuator:
         """An earlier spec with today's pins, and those of the volumes that the failed release has dropped."""
         _, engine = self._ready()
         dropped = set(local_volumes(earlier)).difference(local_volumes(found.spec)) if is_single(earlier) else set()
-        labelled = [volume for node in (await engine.nodes() if dropped else ()) for volume in volumes_on(node)]
+        nodes = await engine.nodes() if dropped else ()
+        labelled = [volume for node in nodes for volume in volumes_on(node)]
         return with_pins(earlier, [*pins_of(found.spec), *dropped.intersection(labelled)])
 
     async def _send(
@@ -712,8 +750,8 @@ class ServiceActuator:
             workload.returning_drift.repaired(workload.spec.key, generation, undone, now_s)
 
     def _may_remove(self, found: Service) -> bool:
-        """Adoption never removes a service."""
-        return self._workload.owner.owns(found)
+        """Whether the service may be removed to change its Mode. Adoption never removes a service."""
+        return self.workload.owner.owns(found)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         """Take over a service. An inherited service only gets new labels; any other gets the spec."""
@@ -727,7 +765,7 @@ class ServiceActuator:
         await send_update(engine, found, spec, self._login(found), may_rerun=True)
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        workload = self._workload
+        workload = self.workload
         if workload.engine is None:
             raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         await advance(Phase.DESTROYED)
@@ -740,7 +778,8 @@ class ServiceActuator:
         await until_stopped(workload.engine, workload.spec.name, self._clock)
 
     def _ready(self) -> tuple[Workload, Engine]:
-        workload = self._workload
+        """Return the workload and its manager. Raises NotReadyError without a manager or a rendered spec."""
+        workload = self.workload
         if workload.engine is None or not workload.rendered:
             raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         return workload, workload.engine
@@ -808,8 +847,10 @@ def _merged_with_live(live: JsonObject, ours: JsonObject, is_forced: bool, serve
     """
     template = object_at(ours, "TaskTemplate")
     force = value_at(live, "TaskTemplate", "ForceUpdate") or 0
-    force = force + is_forced if isinstance(force, int) else force
+    if is_forced and isinstance(force, int):
+        force += 1
     labels = service_spec.merged_labels(live.get("Labels"), ours["Labels"])
     labels.pop(UNDONE_LABEL, None)
-    labels |= {SERVED_LABEL: served} if served else {}
+    if served:
+        labels[SERVED_LABEL] = served
     return {**ours, "Labels": labels, "TaskTemplate": {**template, "ForceUpdate": force}}

@@ -62,6 +62,7 @@ async def no_logins(image: str) -> str:
 
 
 FORMATS = range(FIRST_FORMAT, FORMAT + 1)
+"""The versions in which skep has rendered services. Each live service is compared in its own."""
 
 NODES_WAIT_S = 60.0
 """How long a revision waits for new machines, or for an image that groups copy to their machines.
@@ -75,7 +76,7 @@ MOVES_POLL_S = 2.0
 
 
 VOLUME_POLL_S = 10.0
-"""Poll interval while the node of a volume is open. Each attempt asks all nodes."""
+"""Poll interval while the node of a volume is undecided. Each attempt asks all nodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +95,11 @@ Prepare = Callable[[SpecDocument, Record, Workload, Desired], Awaitable[Prepared
 
 
 class ServiceBackend:
-    """Resolves workload specs into the desired state of Swarm services."""
+    """Resolves workload specs into the desired state of Swarm services.
+
+    `readiness` says when to wait for the cluster's groups. `owner_probes` detects services that another running skep
+    manages.
+    """
 
     def __init__(
         self,
@@ -105,7 +110,7 @@ class ServiceBackend:
         rng: random.Random,
         controller: str,
         limits: Limits,
-        surroundings: Readiness,
+        readiness: Readiness,
         prepare_stack_service: Prepare,
         timers: Timers,
         mark_of_login: MarkOfLogin = no_logins,
@@ -115,8 +120,7 @@ class ServiceBackend:
         memory_kills: MemoryKills | None = None,
         pins: Pins | None = None,
     ) -> None:
-        """`owner_probes` detects services that another running skep manages."""
-        self._surroundings = surroundings
+        self._readiness = readiness
         self._mark_of_login = mark_of_login
         self._owner_probes = owner_probes
         self._topology = topology
@@ -144,22 +148,23 @@ class ServiceBackend:
         *,
         static: bool = False,
     ) -> Resolved:
-        """`static`: the cluster is defined in the settings, so it exists even while unreachable."""
+        """Build the desired state and the actuator of a workload's service, with the first reason to wait as its hold.
+
+        `static`: the cluster is defined in the settings, so it exists even while unreachable.
+        """
         asked = document
-        document = as_begun(document)
-        spec = spec_of(document.spec)
-        if not isinstance(spec, WorkloadSpec):
-            raise BugError(f"{document.key} holds no workload")
-        spec = pause_on_failure(spec) if is_automatic(document) else spec
+        document = as_begun(document)  # differs from `asked` while a pause withholds a newer template
+        spec = _spec_to_run(document)
         engine, hold, formed = await self._reach(cluster)
         if engine is not None and not static and spec.restart.may_complete:
             record = completions.on_swarm(record, (await self._clusters.state(cluster)).id)
         owner_probes = None if document.removed else self._owner_probes
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
-        pins = not (hold or document.removed) and is_due(asked, record, spec.image)
-        may_load = may_wait or (pins and not spec.stack and is_awaited(asked, record))
-        loading = await self._surroundings.pending_image(cluster, spec.image, world, pins=pins) if may_load else ""
+        pins_image = not (hold or document.removed) and is_due(asked, record, spec.image)
+        loading = ""
+        if may_wait or (pins_image and not spec.stack and is_awaited(asked, record)):
+            loading = await self._readiness.pending_image(cluster, spec.image, world, pins=pins_image)
         workload = Workload(
             spec,
             cluster,
@@ -173,7 +178,7 @@ class ServiceBackend:
             accepted_s=accepted_s,
             spec_ms=asked.spec_ms,
             has_run=bool(record.settled or record.ledger.applied),
-            awaits_image=bool(loading) and pins,
+            awaits_image=bool(loading) and pins_image,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
             completed_of=record.ledger.completed_of if record.ledger.completed else "",
@@ -183,27 +188,53 @@ class ServiceBackend:
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
+        resolved = await self._with_hold(
+            asked, document, workload, prepared, world, unreachable=hold, loading=loading, may_wait=may_wait
+        )
+        return await self._with_pins(document, resolved, prepared.actuator)
+
+    async def _with_hold(
+        self,
+        asked: SpecDocument,
+        document: SpecDocument,
+        workload: Workload,
+        prepared: Prepared,
+        world: Sequence[SpecDocument],
+        *,
+        unreachable: str,
+        loading: str,
+        may_wait: bool,
+    ) -> Resolved:
+        """Complete the desired state with the most important reason to wait, and with a pause.
+
+        unreachable: why the cluster has no manager, if so.
+        loading: the groups that are still copying the image, if any.
+        may_wait: the revision is young enough to wait for nodes.
+        """
+        cluster = workload.cluster
+        engine = workload.engine
         record = _record_of(prepared)
         actuator = prepared.actuator
         missing = prepared.missing
-        refusal = "" if document.removed else prepared.refusal or (missing if engine is not None else "")
+        refusal = ""
+        if not document.removed:
+            refusal = prepared.refusal or (missing if engine is not None else "")
         nowhere = self._unknown_cluster(document, record, workload, world)
-        hold = prepared.desired.hold or refusal or nowhere or hold or missing or loading
+        hold = prepared.desired.hold or refusal or nowhere or unreachable or missing or loading
         if not hold and may_wait:
             hold = await self._awaited_nodes(document, record, engine, cluster, world)
-        moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
+        moves = "" if hold or not is_newer(document, record) else await self._readiness.moves(cluster, world)
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         waits = is_awaited(asked, record)
         desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
         poll_s = MOVES_POLL_S if moves or missing or loading else None
         refusal = refusal or nowhere
-        resolved = Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
-        return await self._with_pins(document, resolved, actuator)
+        return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
 
     def _unknown_cluster(
         self, document: SpecDocument, record: Record, workload: Workload, world: Sequence[SpecDocument]
     ) -> str:
-        """An unknown cluster is an error only before the service has been created."""
+        """Return the error of an unknown cluster, or "". It is an error only before the service has been created."""
         is_known = document.removed or bool(record.made_in) or (workload.engine is not None and bool(workload.cluster))
         return "" if is_known else unplaced(workload.cluster, self._topology.names(world))
 
@@ -297,6 +328,7 @@ class ServiceBackend:
         return replace(workload, spec=spec, rendered=rendered, drops_grace=False, platforms=record.settled_platforms)
 
     def _desired(self, document: SpecDocument, spec: WorkloadSpec) -> Desired:
+        """Build the desired state of the one service, still without its fingerprint and hold."""
         return Desired(
             key=document.key,
             generation=document.generation,
@@ -320,13 +352,14 @@ class ServiceBackend:
         )
 
     def _fingerprint(self, rendered: Mapping[int, JsonObject], refusal: str) -> str:
-        """Includes the refusal, so that no existing service matches a refused spec."""
+        """Hash the rendered service. The refusal counts too, so that no existing service matches a refused spec."""
         if not rendered:
             return ""
         asked = rendered[FIRST_FORMAT]
         return service_spec.fingerprint({**asked, "Refused": refusal} if refusal else asked, self._secrets.keyed_hash)
 
     async def _login(self, image: str) -> str:
+        """Return a hash of this host's login for the image's registry, or "" without one."""
         mark = await self._mark_of_login(image)
         return self._secrets.keyed_hash(mark) if mark else ""
 
@@ -364,7 +397,16 @@ class ServiceBackend:
         self._returning_drift.forget(document.key)
 
 
+def _spec_to_run(document: SpecDocument) -> WorkloadSpec:
+    """Return the document's spec. An automatic rollback pauses on a failure, and is not rolled back again."""
+    spec = spec_of(document.spec)
+    if not isinstance(spec, WorkloadSpec):
+        raise BugError(f"{document.key} holds no workload")
+    return pause_on_failure(spec) if is_automatic(document) else spec
+
+
 def _record_of(prepared: Prepared) -> Record:
+    """Return the record to store. That of a server has no completion, since a server never completes."""
     return completions.forgotten(prepared.record) if prepared.actuator.workload.is_server else prepared.record
 
 
@@ -378,17 +420,16 @@ async def _with_live_image(
     live = service_spec.image_of(left.spec)
     held = await manager.image(spec.image)
     id = live if held and held.id == live else ""
-    return (
-        replace(record, image=live, image_spec=spec.image, image_id=id, resolved=document.resolve, platforms=())
-        if id or is_of_tag(live, spec.image)
-        else record
-    )
+    if not id and not is_of_tag(live, spec.image):
+        return record
+    return replace(record, image=live, image_spec=spec.image, image_id=id, resolved=document.resolve, platforms=())
 
 
 def released_fields(document: SpecDocument, record: Record, spec: WorkloadSpec) -> frozenset[LeftField]:
     """The fields that have changed since the last revision that was fully rolled out."""
-    since = takewhile(lambda one: one.generation >= record.settled and not one.removed, document.history)
-    earlier = [one for revision in readable(list(since)) if isinstance(one := spec_of(revision.spec), WorkloadSpec)]
+    since = takewhile(lambda revision: revision.generation >= record.settled and not revision.removed, document.history)
+    specs = (spec_of(revision.spec) for revision in readable(list(since)))
+    earlier = [old for old in specs if isinstance(old, WorkloadSpec)]
     return left_fields.released_fields(spec, earlier, has_new_build=record.settled_image not in ("", record.image))
 
 
@@ -407,6 +448,7 @@ async def _version_refusal(workload: Workload) -> str:
 
 
 async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
+    """Like `look_up_names`, with only the IDs that the spec uses."""
     secrets = [ref.source for ref in spec.secrets]
     configs = service_spec.config_names(spec)
     names, missing = await look_up_names(engine, secrets, configs, spec.networks)

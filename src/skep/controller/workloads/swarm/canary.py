@@ -18,7 +18,10 @@ KeepLog = Callable[[str, str, Task, Node | None], Awaitable[None]]
 
 
 def spec_of(service: JsonObject) -> JsonObject:
-    """One replica of the service's template. It has no ports, aliases or user labels, so it receives no traffic."""
+    """Build the canary: one replica of the service's template.
+
+    It has no ports, aliases or user labels, so it receives no traffic.
+    """
     labels = object_at(service, "Labels")
     template = object_at(service, "TaskTemplate")
     networks = template.get("Networks")

@@ -35,7 +35,10 @@ def forgotten(record: Record) -> Record:
 
 
 def on_swarm(record: Record, swarm_id: str) -> Record:
-    """A group that forms a new Swarm has lost what a service did on the old one, so the service runs again."""
+    """Note the Swarm on which a completion counts.
+
+    A group that forms a new Swarm has lost what a service did on the old one, so the service runs again.
+    """
     if record.completed_on not in ("", swarm_id):
         record = forgotten(record)
     return replace(record, completed_on=swarm_id)

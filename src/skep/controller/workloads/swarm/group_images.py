@@ -31,7 +31,7 @@ def lists(group: GroupSpec, image: str) -> bool:
 
 
 class GroupImages:
-    """Reads `Images` of the stored groups."""
+    """Answers questions about the images that groups list in `Images`, and so copy to their machines."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, observations: Observations) -> None:
         self._catalog = catalog
@@ -64,10 +64,12 @@ class GroupImages:
         return any(await asyncio.gather(*map(lacks, staying)))
 
     async def still_needed(self, group: GroupSpec) -> list[str]:
-        """What a new machine needs besides `Images`, to take over replicas of workloads' current and settled revisions.
+        """Return the images that a new machine needs besides `Images`, to take over the replicas of workloads.
 
-        These are the IDs of pinned builds, and images that have left both `Images` and their workload's spec: that
-        workload's release waits for the group's drains, which wait for its old replicas to run elsewhere.
+        Their current and settled revisions count. The result has the IDs of pinned builds, and images that have left
+        both
+        `Images` and their workload's spec: that workload's release waits for the group's drains, which wait for its old
+        replicas to run elsewhere.
         """
         stored = await self._catalog.get(group.key)
         past = [spec_of(one.spec) for one in stored.history if is_readable(one.spec)] if stored else []
@@ -133,6 +135,7 @@ class GroupImages:
         return [spec for spec in specs if isinstance(spec, GroupSpec)]
 
     def _copier(self, group: GroupSpec) -> HoldsImages | None:
+        """Return the group's instance plugin, if it can copy images to machines."""
         try:
             plugin = self._plugins.instance(group.instance.plugin)
         except SkepError:

@@ -31,7 +31,7 @@ A new machine has joined by then, and any other obstacle may be permanent.
 
 _MOVES = frozenset({ActionKind.CREATE, ActionKind.DRAIN, ActionKind.DESTROY})
 
-_FOR_PEOPLE = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
+_NEEDS_USER = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
 """Obstacles that only the user can clear. Services do not wait for these."""
 
 
@@ -49,7 +49,7 @@ class Readiness(Protocol):
 
 
 class GroupReadiness:
-    """Implements Readiness."""
+    """Implements Readiness from the groups' specs, their actions in flight and their last observations."""
 
     def __init__(
         self,
@@ -83,38 +83,41 @@ class GroupReadiness:
         return [d for d in world if d.key in here]
 
     async def _lacks(self, document: SpecDocument, image: str, pins: bool) -> bool:
-        """Asks the machines, unless the last observation is enough to rule it out."""
+        """Whether a machine of the group still lacks the image.
+
+        Asks the machines, unless the last observation is enough to rule it out.
+        """
         spec = spec_of(document.spec)
         if self._images is None or not isinstance(spec, GroupSpec) or not lists(spec, image):
             return False
-        standing = await self._observations.standing(document.key)
-        seen = _seen_of(document, standing)
+        state = await self._observations.standing(document.key)
+        seen = _seen_of(document, state)
         drifts = {image_drift(listed) for listed in spec.images if same_image(listed, image)}
         is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
-        leaving = {e.member for e in standing.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
+        leaving = {e.member for e in state.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
         healthy = {member.id for member in seen.observed.members if member.healthy} if seen and pins else set()
         lacks = (pins or is_noticed) and await self._images.is_outdated(spec, image, leaving, healthy)
         if lacks and not is_noticed:
-            self._wake(document.key)
+            self._wake(document.key)  # its reconcile copies the new build
         return lacks
 
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
-        standing = await self._observations.standing(document.key)
-        if standing.seen is not None and standing.seen.observed.elsewhere:
+        state = await self._observations.standing(document.key)
+        if state.seen is not None and state.seen.observed.elsewhere:
             return False
-        under_way = {e.kind for e in standing.record.ledger.entries}
-        if standing.record.settled == document.generation:
+        under_way = {e.kind for e in state.record.ledger.entries}
+        if state.record.settled == document.generation:
             self._idle.pop(document.key, None)
             return ActionKind.DRAIN in under_way
-        seen = _seen_of(document, standing)
+        seen = _seen_of(document, state)
         if under_way & _MOVES or (seen is not None and seen.desired.hold_drain and not _only_data_is_left(seen)):
             self._idle.pop(document.key, None)
             return True
-        is_for_people = seen is not None and (
-            _only_data_is_left(seen) or any(n.kind in _FOR_PEOPLE for n in seen.plan.notes)
+        needs_user = seen is not None and (
+            _only_data_is_left(seen) or any(n.kind in _NEEDS_USER for n in seen.plan.notes)
         )
-        return not is_for_people and self._idle_s(document) < STANDSTILL_S
+        return not needs_user and self._idle_s(document) < STANDSTILL_S
 
     def _idle_s(self, document: SpecDocument) -> float:
         """Return how long the group has been idle in this generation."""
@@ -134,9 +137,9 @@ def _only_data_is_left(seen: LastReconcile) -> bool:
     return is_held and all(member.healthy and is_current(seen.desired, member) for member in others)
 
 
-def _seen_of(document: SpecDocument, standing: KeyState) -> LastReconcile | None:
+def _seen_of(document: SpecDocument, state: KeyState) -> LastReconcile | None:
     """Return the last observation, if it is of the newest generation."""
-    seen = standing.seen
+    seen = state.seen
     return seen if seen is not None and seen.desired.generation == document.generation else None
 
 

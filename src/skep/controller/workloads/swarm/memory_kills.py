@@ -11,8 +11,8 @@ from skep.model.phrases import OUT_OF_MEMORY
 from skep.model.swarm_errors import is_killed
 from skep.ports import Engine
 
-PATIENCE_S = 2.0
-"""The answer only improves a message, so a slow node must not hold up a reconcile."""
+INSPECT_TIMEOUT_S = 2.0
+"""Timeout of asking a node. The answer only improves a message, so a slow node must not hold up a reconcile."""
 
 REMEMBERED_MAX = 10_000
 
@@ -20,7 +20,10 @@ UNCONFIRMED = "killed, possibly for exceeding its memory limit"
 
 
 class MemoryKills:
-    """Asks once for each killed task. `engine_of` returns the engine of a cluster's node."""
+    """Adds the cause to the errors of killed tasks. It asks once for each task.
+
+    `engine_of` returns the engine of a cluster's node.
+    """
 
     def __init__(self, engine_of: Callable[[str, Node], Awaitable[Engine]]) -> None:
         self._engine_of = engine_of
@@ -39,12 +42,13 @@ class MemoryKills:
         return told
 
     async def _ask(self, cluster: str, node: Node | None, task: Task) -> bool | None:
-        """None if the node's engine is out of reach or has removed the container."""
+        """Return whether the task ran out of memory. None if its engine is unreachable or has removed the container."""
         if node is None or not task.container_id:
             return None
         with suppress(SkepError, TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
-                found = await (await self._engine_of(cluster, node)).container(task.container_id)
+            async with asyncio.timeout(INSPECT_TIMEOUT_S):
+                engine = await self._engine_of(cluster, node)
+                found = await engine.container(task.container_id)
                 return found.oom_killed if found else None
         return None
 

@@ -9,6 +9,7 @@ from skep.model.views import FieldView
 
 DRIFT_RETURNS = "DriftReturns"
 
+# Drift counts as returning after so many repairs of one field within the window.
 REPAIRS = 3
 WINDOW_S = 3600.0
 
@@ -38,9 +39,11 @@ class ReturningDrift:
         if key not in self._repairs or self._repairs[key].generation != generation:
             self._repairs[key] = _Repairs(generation)
         repairs = self._repairs[key]
-        for one in fields if repairs.is_mended else ():
-            repairs.times_s[one.field] = [*repairs.times_s.get(one.field, ()), now_s][-REPAIRS:]
-            repairs.last[one.field] = one
+        if not repairs.is_mended:
+            return
+        for change in fields:
+            repairs.times_s[change.field] = [*repairs.times_s.get(change.field, ()), now_s][-REPAIRS:]
+            repairs.last[change.field] = change
         repairs.is_mended = False
 
     def notice(self, spec: WorkloadSpec, generation: int, now_s: float, *, has_drift: bool) -> tuple[str, str] | None:

@@ -25,7 +25,10 @@ from skep.ports import Clock, Engine
 from skep.store.documents import SpecDocument
 
 QUIET_S = 3.0
-"""Docker needs one request for each service, which takes well under a second even over SSH."""
+"""How long the other services must stay before a missing one is created again.
+
+Docker needs one request for each service, which takes well under a second even over SSH.
+"""
 
 UNDECIDED = "checking whether the whole stack is being removed"
 _TIMER = "others"
@@ -57,10 +60,9 @@ async def _labelled(stack: SpecDocument, manager: Engine) -> Sequence[Service]:
 
 
 class StackRemovals:
-    """Decides whether a stack's missing service may be created again."""
+    """Decides whether a stack's missing service may be created again. `timers` are shared between reconciles."""
 
     def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, clock: Clock, timers: Timers) -> None:
-        """`timers` are shared between reconciles."""
         self._catalog = catalog
         self._clusters = clusters
         self._clock = clock
@@ -94,6 +96,7 @@ class StackRemovals:
     async def _check(
         self, stack: SpecDocument, workload: Workload, record: Record, is_expected: bool
     ) -> tuple[Record, str]:
+        """Note that the service exists, or else decide whether it was removed alone or with its whole stack."""
         engine = workload.engine
         generation = workload.owner.generation
         if engine is None or not (is_expected or (workload.is_asked_anew and record.seen_on)):
@@ -114,6 +117,7 @@ class StackRemovals:
         return replace(record, seen_on=""), ""
 
     async def _others(self, stack: SpecDocument, cluster: str, manager: Engine) -> frozenset[str]:
+        """Return the stack's declared services that still exist."""
         services = await _labelled(stack, manager)
         await self._clusters.confirm(cluster, manager)
         return surviving(stack, services)

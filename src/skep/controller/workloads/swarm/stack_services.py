@@ -83,11 +83,13 @@ class ClientLogins:
         return next((login for name, login in known if login and repository(name) == repository(image)), None)
 
     def of(self, spec: WorkloadSpec) -> str | None:
+        """Return the login that the stack's last deploy sent for this service's image, if any."""
         origin = origin_of(spec)
         return self._logins.get(origin.stack, {}).get(image_of(origin.body))
 
 
 RECENT_IMAGE_S = 300.0
+"""How long a plan may reuse the result of an earlier plan's lookup."""
 
 
 class RecentImages:
@@ -150,16 +152,17 @@ async def choose_image(
     stays = running if running and is_of_tag(running.reference, tag) else None
     if not resolve and origin.resolve_image == "never":
         return PinnedImage(tag)
-    if not (stays and "@" in stays.reference) and (alias := await find_alias()):
+    runs_digest = stays is not None and "@" in stays.reference
+    if not runs_digest and (alias := await find_alias()):
         return stays or PinnedImage(alias)
     before = image_of(live.spec) if live else ""
     told = await answer_of(manager.pin_image(tag, login, insist=was_provided(before, tag)))
     if isinstance(told, PinnedImage):
-        return (
-            replace(told, reference=stays.reference) if stays and same_image(stays.reference, told.reference) else told
-        )
+        if stays and same_image(stays.reference, told.reference):
+            return replace(told, reference=stays.reference)
+        return told
     held = await manager.image(tag)
-    copies = [held] if held and not (stays and "@" in stays.reference) else []  # no local build replaces a digest
+    copies = [held] if held and not runs_digest else []  # no local build replaces a digest
     return replace(stays or PinnedImage(tag), unresolved=unresolved(tag, told, before, copies))
 
 
@@ -169,7 +172,7 @@ ORPHAN_REMOVED = "the service was removed outside skep, and is in no stack file"
 
 
 @dataclass(frozen=True, slots=True)
-class Deploy:
+class ServiceDeploy:
     """The inputs of one reconcile, in addition to `Workload`.
 
     spec: the desired service spec, with names instead of IDs.
@@ -209,7 +212,7 @@ class StackServices:
     """Shared with the backend, which drops those of a deleted service."""
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
-        """Implements services.Prepare."""
+        """Implements `backend.Prepare` for a stack's service: pin its image, render it, and notice outside removals."""
         spec = workload.spec
         engine = workload.engine
         record = await self._pin(document, _with_ownership(record), workload)
@@ -219,12 +222,13 @@ class StackServices:
         fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
         client_login = self.client_logins.of(spec)
         stack = await self.catalog.get(Key(Kind.STACK, origin_of(spec).stack))
-        deploy = Deploy(
+        api_version = ""
+        if engine and stack_service.needs_newer_api(service):
+            api_version = (await rounds.shared(engine, engine.info)).api_version
+        deploy = ServiceDeploy(
             spec=service,
             networks=names.networks,
-            api_version=(await rounds.shared(engine, engine.info)).api_version
-            if engine and stack_service.needs_newer_api(service)
-            else "",
+            api_version=api_version,
             claimed=record.claimed,
             delivered=not workload.is_asked_anew and record.ledger.applied == fingerprint,
             settled=record.settled == document.generation,
@@ -251,16 +255,7 @@ class StackServices:
             login=self._hash(await self.mark_of_login(image.reference)),
             released=released_fields(document, record, spec),
         )
-        once = spec.restart.once
-        progress_s = 0.0 if once else stack_service.progress_deadline_s(spec)
-        desired = replace(
-            desired,
-            fingerprint=fingerprint,
-            lasting_s=0.0 if once else MONITOR_S if spec.restart.may_complete else PROVEN_S,
-            stack=origin_of(spec).stack,
-            hold=hold,
-            limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
-        )
+        desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
         actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng, self.timers)
         return Prepared(record, desired, actuator, missing)
 
@@ -289,14 +284,29 @@ class StackServices:
         return replace(record, image=image.reference, platforms=image.platforms)
 
 
+def _for_stack(desired: Desired, spec: WorkloadSpec) -> Desired:
+    """Give the desired state the time limits of a stack's service. skep takes no action of its own on a failure."""
+    if spec.restart.once:
+        progress_s = 0.0
+        lasting_s = 0.0
+    else:
+        progress_s = stack_service.progress_deadline_s(spec)
+        lasting_s = MONITOR_S if spec.restart.may_complete else PROVEN_S
+    limits = replace(desired.limits, progress_s=progress_s, failure_action="")
+    return replace(desired, lasting_s=lasting_s, stack=origin_of(spec).stack, limits=limits)
+
+
 def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
-    """An unreadable stack is assumed to declare all its workloads."""
+    """Whether the stack's file has the service. An unreadable stack is assumed to declare all its workloads."""
     name = origin_of(spec).service
     return bool(stack.fault) or any(one.name == name for one in stack_of(stack.spec).contents.services)
 
 
 def _is_server(workload: Workload, stack: SpecDocument | None) -> bool:
-    """Without a file that tells whether the service is awaited, its completion stands."""
+    """Whether exit code 0 is a failure of the service. It is none if another service awaits that exit.
+
+    Without a file that tells whether the service is awaited, its completion stands.
+    """
     if not completions.is_server(workload.spec):
         return False
     if stack is None or stack.fault or not _declares(stack, workload.spec):
@@ -304,7 +314,7 @@ def _is_server(workload: Workload, stack: SpecDocument | None) -> bool:
     return origin_of(workload.spec).service not in stack_of(stack.spec).contents.awaited
 
 
-async def _was_removed(workload: Workload, deploy: Deploy, record: Record, *, lacks_objects: bool) -> bool:
+async def _was_removed(workload: Workload, deploy: ServiceDeploy, record: Record, *, lacks_objects: bool) -> bool:
     """Whether another tool has removed the service. The ledger shows this, unless skep does not create it again."""
     is_expected = deploy.settled and not deploy.yielded
     if deploy.orphaned or (is_expected and lacks_objects):
@@ -339,7 +349,7 @@ class StackServiceActuator(ServiceActuator):
     def __init__(
         self,
         workload: Workload,
-        deploy: Deploy,
+        deploy: ServiceDeploy,
         clusters: ClusterRegistry,
         clock: Clock,
         rng: random.Random,
@@ -354,18 +364,18 @@ class StackServiceActuator(ServiceActuator):
         return await super()._find(engine, workload)
 
     async def _observe(self, engine: Engine, desired: Desired) -> Observed:
-        found = await self._find(engine, self._workload)
+        found = await self._find(engine, self.workload)
         if found is None and self._deploy.was_seen:
             return Observed(silent=frozenset({EVERYTHING}), why=UNDECIDED)
         if found is None:
             return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
         found, tasks = await self._with_tasks(engine, found)
-        spec = stack_service.with_mode_of(self._workload.spec, found.spec)
+        spec = stack_service.with_mode_of(self.workload.spec, found.spec)
         self.tasks = service_status.shown_tasks(spec, tasks)
         self.template = found.template
         nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
         counts = service_status.counted(
-            spec, found, tasks, nodes, self._clock.wall_s(), is_server=self._workload.is_server
+            spec, found, tasks, nodes, self._clock.wall_s(), is_server=self.workload.is_server
         )
         changed = self._differences(found, desired.fingerprint)
         member = self._counted_member(found, counts, desired.fingerprint)
@@ -396,7 +406,7 @@ class StackServiceActuator(ServiceActuator):
             slot=SLOT,
             fingerprint=fingerprint,
             health=Health.HEALTHY if counts.is_through and not is_updating(found) else Health.UNHEALTHY,
-            source=self._workload.cluster,
+            source=self.workload.cluster,
             created_s=found.created_s,
             spec_ms=spec_ms_of(found.labels),
             running=counts.running,
@@ -415,7 +425,7 @@ class StackServiceActuator(ServiceActuator):
 
     def _identified(self, member: Member, found: Service) -> Member:
         """Mark the member as outdated or foreign according to its labels, and hide errors of earlier releases."""
-        workload = self._workload
+        workload = self.workload
         applied = found.labels.get(FINGERPRINT_LABEL, "") if found.labels.get(UID_LABEL) == workload.owner.uid else ""
         if applied != member.fingerprint and not self._deploy.delivered:
             member = replace(member, detail="", trouble=None)
@@ -423,11 +433,14 @@ class StackServiceActuator(ServiceActuator):
         return replace(member, fingerprint=applied, foreign=not is_ours)
 
     def _differences(self, found: Service, fingerprint: str) -> Sequence[Difference]:
-        """Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade."""
+        """Compare the service with the desired spec.
+
+        Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade.
+        """
         deploy = self._deploy
         was_sent = found.labels.get(FINGERPRINT_LABEL) == fingerprint
         api_version = stack_service.OLDEST_API if was_sent else deploy.api_version
-        desired = left_fields.with_left(deploy.spec, found.spec, self._workload.left(found, fingerprint))
+        desired = left_fields.with_left(deploy.spec, found.spec, self.workload.left(found, fingerprint))
         return stack_service.differences(found.spec, desired, deploy.networks, api_version)
 
     def _is_deployed_elsewhere(self, found: Service, changed: Sequence[Difference]) -> bool:
@@ -441,26 +454,29 @@ class StackServiceActuator(ServiceActuator):
         if is_job(found.spec):
             return bool(changed)
         is_own_failure = found.update_state.startswith("rollback") and not (deploy.settled or deploy.yielded)
-        return not self._workload.owner.owns(found) and not is_own_failure
+        return not self.workload.owner.owns(found) and not is_own_failure
 
     def _notice(self, verb: str, changed: Sequence[Difference]) -> str:
-        stack = origin_of(self._workload.spec).stack
+        stack = origin_of(self.workload.spec).stack
         fields = f" with changes to {', '.join(_names(changed))}" if changed else ""
         until = f"you deploy stack {stack} {'with --prune' if self._deploy.orphaned else 'again'}"
         return f"the service was {verb} outside skep{fields}; skep leaves it alone until {until}"
 
     def _login(self, found: Service | None) -> Login:
-        """The client's login or this host's if it has changed, otherwise the stored one."""
-        hashes = {LOGIN_LABEL: self._workload.login, CLIENT_LOGIN_LABEL: self._deploy.client_login_hash}
+        """Return the login to send: the client's or this host's if it has changed, otherwise the one that Swarm has."""
+        hashes = {LOGIN_LABEL: self.workload.login, CLIENT_LOGIN_LABEL: self._deploy.client_login_hash}
         marks = {label: value for label, value in hashes.items() if value}
         changed = [label for label, value in marks.items() if found is None or found.labels.get(label) != value]
+        if CLIENT_LOGIN_LABEL in changed:
+            return Login(self._deploy.client_login, marks)
         is_stored = found is not None and not changed
-        return Login(self._deploy.client_login if CLIENT_LOGIN_LABEL in changed else "" if is_stored else None, marks)
+        return Login("" if is_stored else None, marks)
 
     def _may_remove(self, found: Service) -> bool:
         return self._deploy.claimed or super()._may_remove(found)
 
     def _labelled(self, fingerprint: str) -> JsonObject:
+        """Return the rendered service with skep's labels."""
         workload, _ = self._ready()
         spec = workload.rendered[FORMAT]
         owner = workload.owner

@@ -1,4 +1,8 @@
-"""Derives the status of a Swarm service from its tasks: replica counts, job results and errors."""
+"""Derives the status of a Swarm service from its tasks: replica counts, job results and errors.
+
+Swarm keeps the last few tasks of each replica. Here a replica is called a *place*: its slot, or its node in a global
+service. Nothing in this module does I/O.
+"""
 
 import math
 from collections import Counter
@@ -32,9 +36,13 @@ from skep.planner.restarts import CRASH_LOOP_ENDS
 FAILED = frozenset({"failed", "rejected"})
 
 FULL_HISTORY = 4
-"""Swarm keeps this many exits of a replica. So many are a crash loop in any case: programs can exit with 255 too."""
+"""The number of exits of a replica that Swarm keeps.
+
+So many are a crash loop in any case: programs can exit with 255 too, which otherwise blames the node.
+"""
 
 _ORDER = (NoteKind.IMAGE_PULL_FAILED, NoteKind.UNPLACEABLE, NoteKind.CRASH_LOOPING)
+"""The kinds of lasting errors. Among equally common ones, the first is reported."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +150,10 @@ def _exits(spec: WorkloadSpec, tasks: Sequence[Task]) -> list[Exit]:
 
 
 def _exit(spec: WorkloadSpec, task: Task) -> Exit:
-    """Many workers exit with code 0 every few minutes, to be started afresh. Other errors may quote the spec."""
+    """Describe one exit of a replica.
+
+    Many workers exit with code 0 every few minutes, to be started afresh. Other errors may quote the spec.
+    """
     is_clean = task.error in (EXITED, EXITED_UNHEALTHY)
     if not is_clean and exit_code(task.error) is None:
         return Exit(_replica_name(spec, task), task.since_s, 0.0, "", is_crash=False)
@@ -167,14 +178,17 @@ UNDONE = frozenset({"paused", "rollback_started", "rollback_paused", "rollback_c
 """Update states in which SwarmKit has stopped or undone a revision."""
 
 Place = tuple[int, str]
+"""Identifies a replica. See `place_of`."""
+
 Last = Mapping[Place, Task]
+"""The newest task of each replica."""
 
 EXITED = "exited with code 0"
 EXITED_UNHEALTHY = "exited with code 0, or was stopped because its health check failed"
 
+# Docker's defaults for a health check.
 INTERVAL_S = 30.0
 RETRIES = 3
-"""Docker's defaults for a health check."""
 
 STOPPED = "the Swarm stopped it; its node may be drained, down or removed"
 
@@ -227,11 +241,13 @@ def counted(
     is_server: bool = False,
 ) -> TaskCounts:
     """Count a service's tasks, including exited ones. `nodes` is needed only if `needs_nodes` says so."""
-    tasks = _of_this_run(service, tasks, nodes) if spec.mode == "global" and spec.restart.once else tasks
+    if spec.mode == "global" and spec.restart.once:
+        tasks = _of_this_run(service, tasks, nodes)
     if service.job_iteration is not None and spec.mode == "replicated":
         tasks = [replace(t, slot=t.slot + 1) for t in tasks]  # The slots of a replicated job start at 0.
     last = _last(tasks)
     live = {place_of(t) for t in tasks if t.desired_state in LIVE}
+    # The last tasks of the replicas that Swarm has not started again.
     over = [t for place, t in last.items() if place not in live and t.desired_state == "shutdown"]
     exited, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
     completed = 0 if is_server else len(exited)
@@ -247,24 +263,25 @@ def counted(
     if spec.mode == "global" and service.job_iteration is not None:
         ended["failed"] += _over_limit(spec.restart, [t for t in tasks if place_of(t) in live])
     release = _release_tasks(spec, service, tasks)
-    window_s = Restart().window_s if math.isinf(spec.restart.window_s) else spec.restart.window_s
-    explains_failure = spec.restart.once or service.update_state in UNDONE or len(live) < wanted
-    vacated = () if explains_failure else release.keys() - live
-    trouble = trouble_of(release, wall_s, window_s, vacated)
+    trouble = _release_trouble(spec, service, release, live, wanted, wall_s)
     server_exit = _server_exit(spec, exited) if is_server and exited else ""
     if server_exit and not (trouble.kind or given_up):
         trouble = Trouble(None, server_exit)
     if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
         trouble = Trouble(None, STOPPED)
+    if spec.restart.once:
+        failed = ended.total() - ended["complete"]
+        is_through = ended["complete"] >= wanted
+    else:
+        failed = 0 if stranded else len(given_up)
+        is_through = running + completed == wanted and not (has_older or is_left)
     return TaskCounts(
         running=running,
         wanted=wanted,
         updated=sum(t.runs and _is_updated(service, t) for t in tasks),
         completed=min(ended["complete"] + completed, wanted),
-        failed=ended.total() - ended["complete"] if spec.restart.once else 0 if stranded else len(given_up),
-        is_through=ended["complete"] >= wanted
-        if spec.restart.once
-        else running + completed == wanted and not (has_older or is_left),
+        failed=failed,
+        is_through=is_through,
         trouble=trouble,
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
@@ -272,6 +289,21 @@ def counted(
         exits=tuple(exit for history in release.values() for exit in _exits(spec, history)),
         server_exit=server_exit,
     )
+
+
+def _release_trouble(
+    spec: WorkloadSpec,
+    service: Service,
+    release: Mapping[Place, Sequence[Task]],
+    live: set[Place],
+    wanted: int,
+    wall_s: float,
+) -> Trouble:
+    """The error of the newest release. Replicas that are no longer `live` count only if they explain a failure."""
+    window_s = Restart().window_s if math.isinf(spec.restart.window_s) else spec.restart.window_s
+    explains_failure = spec.restart.once or service.update_state in UNDONE or len(live) < wanted
+    vacated = () if explains_failure else release.keys() - live
+    return trouble_of(release, wall_s, window_s, vacated)
 
 
 def _server_exit(spec: WorkloadSpec, exited: Sequence[Task]) -> str:
@@ -350,7 +382,7 @@ def _is_outdated(service: Service, task: Task, last: Task) -> bool:
 
     If the spec tolerates failures, Swarm can report a completed update while old tasks still run.
     """
-    return not _is_current(service, task) or last.template == service.template != task.template
+    return not _is_current(service, task) or (last.template == service.template and task.template != service.template)
 
 
 def _is_updated(service: Service, task: Task) -> bool:

@@ -40,8 +40,11 @@ def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
 
 
 def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> bool:
-    """Whether a new task crashed while old ones are still to be replaced. The Swarm watches a task for 5 s only, and
-    would go on to replace them all. A spec that tolerates failures, or sets that time, is left to the Swarm."""
+    """Whether a new task crashed while old ones are still to be replaced.
+
+    The Swarm watches a task for 5 s only, and would go on to replace them all. A spec that tolerates failures, or sets
+    that time, is left to the Swarm.
+    """
     if tolerates_failures(updating) or updating.min_ready_s is not None or updating.monitor_s:
         return False
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
@@ -115,6 +118,7 @@ def template_before(service: Service, tasks: Sequence[Task], known: Mapping[str,
 
 
 def _older(service: Service, tasks: Sequence[Task]) -> list[Task]:
+    """Return the running tasks of earlier templates."""
     return [t for t in tasks if t.runs and t.template not in ("", service.template)]
 
 

@@ -28,6 +28,7 @@ class Workload:
     engine: a manager, or None while the cluster is unreachable.
     rendered: the service spec in each format. Empty while a secret, config or network is missing.
     gone: the cluster is deleted.
+    formed: the cluster has been formed, or is defined in the settings.
     login: a hash of this host's login for the image's registry, or empty.
     is_asked_anew: the newest generation has not been reconciled yet.
     drops_grace: this revision changes StopGrace to 0, which FIRST_FORMAT cannot express.
@@ -69,7 +70,10 @@ class Workload:
     is_server: bool = False
 
     def as_server(self) -> "Workload":
-        """A server never completes, even if an earlier version of skep has recorded that."""
+        """Mark the workload as a server.
+
+        A server never completes, even if an earlier version of skep has recorded that.
+        """
         return replace(self, is_server=True, completed_of="")
 
     def awaits_restart(self, found: Service) -> bool:
@@ -92,7 +96,7 @@ class Workload:
         return await images.alias_on(self.cluster, self.spec, manager) if images and manager else ""
 
     def left(self, found: Service, fingerprint: str) -> frozenset[LeftField]:
-        """The fields in which the service keeps its live values."""
+        """Return the fields that are left to another tool, in which the service keeps its live values."""
         fields = left_fields.left_fields(self.spec, found.spec)
         return fields if found.labels.get(FINGERPRINT_LABEL) == fingerprint else fields - self.released
 
@@ -110,7 +114,9 @@ class Workload:
         wanted = self._rendered_for(found, fingerprint)
         if not service_adoption.is_adopted(found.labels):
             is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint or UNDONE_LABEL in found.labels
-            return (service_spec.changes if is_outdated else service_spec.drift)(wanted, found.spec)
+            if is_outdated:
+                return service_spec.changes(wanted, found.spec)
+            return service_spec.drift(wanted, found.spec)
         said = service_adoption.said(wanted, self.spec)
         merged = service_adoption.over_adopted(found.spec, said, wanted)
         changed = service_spec.drift(service_spec.with_removals(merged, found.spec), found.spec)
@@ -118,7 +124,9 @@ class Workload:
             return changed
         kept = ", ".join(service_spec.spec_fields(service_adoption.staying(found.spec, said)))
         others = [path for path in changed if not path.startswith("Labels.")]
-        return (*others, *([f"keeps {kept}"] if kept else []))
+        if kept:
+            others.append(f"keeps {kept}")
+        return tuple(others)
 
     def spec_for(self, found: Service, fingerprint: str) -> JsonObject:
         """The spec that updates the service to this revision."""
@@ -135,7 +143,8 @@ def with_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str
     placement = object_at(template, "Placement")
     known = object_at(live, "TaskTemplate", "Placement")
     told: Json = [{"Architecture": architecture, "OS": os_type} for os_type, architecture in hosts_for(platforms)]
-    told = known.get("Platforms") if service_spec.image_of(live) == service_spec.image_of(ours) else told
+    if service_spec.image_of(live) == service_spec.image_of(ours):
+        told = known.get("Platforms")
     rest = {name: part for name, part in placement.items() if name != "Platforms"}
     placed = {**rest, "Platforms": told} if told else rest
     return {**ours, "TaskTemplate": {**template, "Placement": placed}} if placed != placement else ours
