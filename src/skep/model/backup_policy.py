@@ -5,9 +5,10 @@ from datetime import UTC, datetime
 from typing import Literal
 
 STOP_DEADLINE_S = 600.0
+"""The default limit on the stop of a volume's services for a backup or move."""
 
 KEPT_MAX = 100_000
-"""Snapshots of one rule. Hourly ones reach back eleven years."""
+"""The most snapshots that one rule of `keep` may ask for. Hourly ones then reach back eleven years."""
 
 MANUAL_DAYS = 7
 """A backup that a user has asked for stays at least this long, whatever `keep` says."""
@@ -79,7 +80,7 @@ class CoveredVolume:
 
 
 def utc_day(time_s: float) -> str:
-    """`2026-01-02`."""
+    """The UTC date of a wall time, such as `2026-01-02`."""
     return datetime.fromtimestamp(time_s, UTC).date().isoformat()
 
 

@@ -1,6 +1,7 @@
 """Marks: node labels that say what a restore or move has made of the node's copy of a volume.
 
-The store knows that too, but it can be lost, or restored from a backup.
+The store knows that too, but it can be lost, or restored from a backup. The labels then still keep services off a
+half-written copy.
 """
 
 import re
@@ -10,7 +11,7 @@ from enum import StrEnum
 from skep.model.engine import Node
 
 MARK_LABEL = "skep.copy."
-"""Followed by the volume's name."""
+"""The prefix of a mark's label. The volume's name follows it."""
 
 TRIAL_S = 300.0
 """A volume's services must run this long on their new node before a group may remove the old one."""
@@ -28,7 +29,7 @@ class CopyState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """`transfer_ms` identifies the transfer that has set it, by the wall time of its creation."""
+    """The state of a copy, and the transfer that has set it. `transfer_ms` is the wall time of that one's creation."""
 
     state: CopyState
     transfer_ms: int
@@ -41,12 +42,15 @@ _MARK = re.compile(rf"({'|'.join(CopyState)}):([0-9]{{1,15}})")
 
 
 def marks_on(node: Node) -> dict[str, Mark]:
-    """By volume. A value that cannot be read counts as partial."""
-    found = ((name, _MARK.fullmatch(value)) for name, value in node.labels.items() if name.startswith(MARK_LABEL))
-    return {
-        name.removeprefix(MARK_LABEL): Mark(CopyState(match[1]), int(match[2])) if match else Mark(CopyState.PARTIAL, 0)
-        for name, match in found
-    }
+    """The node's marks, by volume."""
+    labels = node.labels.items()
+    return {name.removeprefix(MARK_LABEL): _parse(value) for name, value in labels if name.startswith(MARK_LABEL)}
+
+
+def _parse(value: str) -> Mark:
+    """Read the value of a label. One that cannot be read counts as partial, which is the safe side."""
+    match = _MARK.fullmatch(value)
+    return Mark(CopyState(match[1]), int(match[2])) if match else Mark(CopyState.PARTIAL, 0)
 
 
 def marked(node: Node, state: CopyState) -> tuple[str, ...]:

@@ -1,8 +1,11 @@
 """Repositories, their snapshots, and the orders for restic jobs with their outcomes.
 
+An `Order` asks for one job, which carries out an `Action` and ends with an `Outcome`. An action that is called
+exclusive waits for all other jobs on its repository, and makes them wait.
+
 Each pass of a backup saves a *draft*. Only `Confirm` makes it a backup, after skep has seen that the copy is whole.
 So the repository alone tells which snapshots are good, even after a crash or the loss of skep's state.
-In the backup of a stack, one `Seal` does that for all its volumes.
+The backup of a stack is a *set* of snapshots, and one `Seal` makes all of them count.
 """
 
 from collections.abc import Mapping
@@ -16,21 +19,23 @@ HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
 
 HELPER_LABEL = "skep.restic"
-"""On a job's service or container, beside the label of a run. Its mounts make it no user of a volume."""
+"""The label of a job's service or container, beside that of a run. Its mounts make it no user of a volume."""
 
 VOLUME_LABEL = "skep.restic.volume"
+"""The label that names the volume of a transfer's job."""
 TARGET_LABEL = "skep.restic.target"
-"""On a transfer's job: its volume, and only if it writes that, its node. The latter is empty on a plain Engine."""
+"""The label of a transfer's job that writes its volume. It names the node, and is empty on a plain Engine."""
 
 CACHE_VOLUME = "skep-restic-cache"
 """restic's cache on each node. It may be removed at any time."""
 
+# restic's variables for a repository's password and address.
 PASSWORD_VARIABLES = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD")
 ADDRESS_VARIABLES = ("RESTIC_REPOSITORY_FILE", "RESTIC_REPOSITORY")
 
+# Among a repository's secrets, these two become options of ssh, which has no variables for them.
 SSH_KEY = "SSH_KEY_FILE"
 SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS_FILE"
-"""Among a repository's secrets, these become options of ssh, which has no variables for them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +69,7 @@ class Repository:
 
 
 class SnapshotKind(StrEnum):
-    """What a snapshot is good for."""
+    """The kind of a snapshot, which says what it is good for."""
 
     DRAFT = "draft"
     """A pass that was neither confirmed nor sealed. It may be torn or incomplete."""
@@ -78,6 +83,7 @@ class SnapshotKind(StrEnum):
 
     @property
     def is_backup(self) -> bool:
+        """Whether it is a confirmed backup, or belongs to a set."""
         return self not in (SnapshotKind.DRAFT, SnapshotKind.REPLACED)
 
 
@@ -103,7 +109,7 @@ class Snapshot:
     part_of: SetName | None = None
 
 
-# --- Actions. Those that say "exclusive" wait for all other jobs on the repository, and make them wait.
+# --- Actions
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,7 +257,7 @@ ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """One job. All of its steps need the same order.
+    """The request for one restic job. The same order is needed to create, observe, stop and remove it.
 
     name: of its service or container, never used before. At most 58 letters and digits, with `-` or `_` inside.
     node: the ID of a Swarm's node, or the source of a plain Engine. If empty, any one that is up.
@@ -282,7 +288,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """Snapshots of all kinds, oldest first. `origin` is that of the cluster which ran the job.
+    """The snapshots that a job has listed, of all kinds, oldest first. `origin` is that of the cluster which ran it.
 
     sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
     unread: the number of snapshots that restic has left out, because it could not read them.
@@ -296,7 +302,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """A volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created."""
+    """The measure of a volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created."""
 
     exists: bool
     is_empty: bool

@@ -1,5 +1,6 @@
 """Transfers: the backups, restores and moves of volumes.
 
+The requests and views come first, and the stored state after them. `planner/backups/` explains how a transfer works.
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
@@ -13,7 +14,7 @@ from skep.model.stack import Dependency
 
 
 class TransferKind(StrEnum):
-    """What a transfer does."""
+    """The kind of a transfer."""
 
     BACKUP = "backup"
     RESTORE = "restore"
@@ -61,26 +62,31 @@ class TransferStep(StrEnum):
     WAIT = "wait"
     """Wait for the runs, jobs and releases that a stop would interrupt."""
     STOP = "stop"
+    """Stop the services, and wait until their containers have ended."""
     BACKUP = "backup"
     """Take the snapshot that counts."""
     MARK = "mark"
     """Mark the volumes that are loaded in place as partial."""
     RESTORE = "restore"
+    """Write the target while the services are stopped, and compare every file."""
     LOAD = "load"
     """Wait until the restore of the stack has loaded those volumes."""
     UNDO = "undo"
     """Return a half-restored copy to the snapshot of `save`."""
     PIN = "pin"
+    """Tie the services to the node whose copy counts from now on."""
     START = "start"
+    """Start the services, and wait until they run."""
     CONFIRM = "confirm"
     """Mark the snapshot as a backup."""
     TIDY = "tidy"
     """Discard the snapshots that do not count."""
     DONE = "done"
+    """Record the result."""
 
 
 SAVING = frozenset({TransferStep.LOCK, TransferStep.SAVE, TransferStep.READ_BACK, TransferStep.KEEP})
-"""The steps that make the way back to the data that is overwritten."""
+"""The steps that save the data that is about to be overwritten, so that it can be brought back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +175,7 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True)
 class TransferPlanView:
-    """What a request would do.
+    """The plan of a request: what it would do.
 
     `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
     for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first.
@@ -235,7 +241,7 @@ class OldCopy:
 
 @dataclass(frozen=True, slots=True)
 class TransferRecord:
-    """What the store knows about a volume's transfers.
+    """The record of a volume's transfers and copies, as readers get it from the store.
 
     transfers: the active and the kept ones, newest first.
     last_due_s: the latest due time that was ever started, or 0.
@@ -257,7 +263,7 @@ class TransferRecord:
 
     @property
     def active(self) -> Transfer | None:
-        return next((one for one in self.transfers if one.is_active), None)
+        return next((transfer for transfer in self.transfers if transfer.is_active), None)
 
 
 # --- The store
@@ -268,12 +274,15 @@ class TransferItem:
     """One volume of a transfer.
 
     home_id, home: the node that its pin named at the start, if any.
-    snapshot: the one that goes to the target. A backup or move replaces its draft with the confirmed one.
+    labels: those with which it is created on the target.
+    snapshot: the one that goes to the target. A backup or move replaces its draft with the confirmed one, and then
+        sets `is_confirmed`.
     repository: where a restore reads that snapshot. All else happens in the transfer's own.
-    was_partial: the target's copy was incomplete before this transfer.
+    was_partial: the target's copy was incomplete before this transfer, so the transfer is never undone to it.
     must_save: the target has data, or may have. `saved` is the snapshot of that data.
     is_read: the whole `snapshot` of a restore was read. `is_read_back` says the same of `saved`.
-    fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
+    fill: the state of the target's copy. It is empty while that is untouched, and `partial` from before the first
+        write. It ends as `pinned` once the pin names the copy, or as `undone` once the saved data is back.
     is_done: the present step has nothing more to do for it.
     awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
 
@@ -313,6 +322,7 @@ class TransferItem:
 
     @property
     def loads_in_place(self) -> bool:
+        """Whether a dump is loaded straight into the volume, and not into a scratch volume that is then copied."""
         return self.is_dump and not self.scratch
 
 
@@ -349,7 +359,10 @@ class StackVolumesRequest:
 
 @dataclass(frozen=True, slots=True)
 class StackVolumesPlan:
-    """The plan of a `StackVolumesRequest`, and its items with their nodes. `free_bytes` stay free on the targets, by ID."""
+    """The plan of a `StackVolumesRequest`, and its items with their nodes.
+
+    free_bytes: the space that stays free on each target, by its ID.
+    """
 
     view: TransferPlanView
     items: tuple[TransferItem, ...]
@@ -382,7 +395,8 @@ class Dependant:
 class StoredJob:
     """A restic job, which is stored before it is created.
 
-    has_ended: its process was seen to end. is_sealed: it can never run again, and only keeps its name taken.
+    has_ended: its process was seen to end.
+    is_sealed: it can never run again. It only keeps its name taken, so that no late request creates it anew.
     """
 
     name: str
@@ -396,20 +410,36 @@ class StoredJob:
 
 @dataclass(frozen=True, slots=True)
 class StoredTransfer:
-    """A transfer with the state of its steps. Times are wall times.
+    """The whole state of a transfer, as `planner/backups/steps.py` advances it. Times are wall times.
 
+    transfer: the part that users see, with the present step.
     steps: those after the present one, which began at `since_s`.
-    jobs: those of the present step. `spent` are earlier ones, until they are removed. `serial` numbers them.
+    outcome: set once it has failed or was cancelled. It then takes its way back, and ends with this state.
+    is_outdated: it was given up, because the Swarm showed more progress than the store.
+
+    Its restic jobs:
+
+    jobs: those of the present step. `serial` counts all so far, and numbers their names.
+    spent: those that have ended or were given up, until they are removed. One of them may still run.
     retry_s: no job starts before this time.
     is_anywhere: jobs that need no volume run on any node, because theirs has failed.
+    has_drafts: it may have left unconfirmed snapshots, which its last step discards.
+    has_repository: the repository is known to exist, so the transfer does not create it.
+
+    The stop of its services:
+
     stop_s: the limit on the stop. It began at `halted_s`, and is in force while `is_halted`.
     deadline_s: the services start again at this time, or 0 if they must wait for the transfer.
-    marks: the tasks or containers that were seen stopped, in `term`. Any other one may have written since.
-    outcome: its state after the clean-up, if it has failed or was cancelled.
+    marks: read as `task_ids`. They have nothing to do with the marks of copies.
+    term: that of the leader which saw the services stop.
+
+    For the volumes of a stack:
+
+    set_id: the set that it saves or restores.
+    dependants: the workloads that stop too, because they depend on those that use the volumes.
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
     is_loaded: the volumes that are loaded in place are complete, and nothing writes them.
-    is_outdated: it was given up, because the Swarm showed more progress than the store.
     """
 
     transfer: Transfer
@@ -447,10 +477,31 @@ class StoredTransfer:
         """A copy that has these volumes instead."""
         return replace(self, cargo=tuple(items))
 
+    def item_of(self, volume: str) -> TransferItem:
+        """The item of one of the transfer's volumes."""
+        return next(item for item in self.items if item.volume == volume)
+
+    @property
+    def task_ids(self) -> tuple[str, ...]:
+        """The tasks or containers that were seen stopped. Any other one may have written since.
+
+        After the start, they are those with which the services were seen up. The store has them under the name `marks`.
+        """
+        return self.marks
+
+    def with_task_ids(self, ids: Iterable[str]) -> Self:
+        """A copy that has these `task_ids` instead."""
+        return replace(self, marks=tuple(sorted(ids)))
+
+    @property
+    def remaining_steps(self) -> tuple[TransferStep, ...]:
+        """The present step, and those after it."""
+        return (self.transfer.step, *self.steps)
+
     @property
     def may_load(self) -> bool:
-        """Whether the volumes that are loaded in place have their marks, and wait for their data."""
-        ahead = (self.transfer.step, *self.steps)
+        """Whether the volumes that are loaded in place are marked as partial, and wait for their data."""
+        ahead = self.remaining_steps
         return TransferStep.LOAD in ahead and TransferStep.MARK not in ahead and not self.is_loaded
 
     def target_of(self, item: TransferItem) -> tuple[str, str]:
@@ -476,10 +527,12 @@ class BackupSearch:
 
 @dataclass(frozen=True, slots=True)
 class StoredTransfers:
-    """The document of one volume, with the fields of its `TransferRecord`.
+    """The stored document of one volume, with the fields of its `TransferRecord`.
 
     A transfer of several volumes is stored with the first one.
+
     lost_with: the ID of the repository of `last_good`, if that is gone.
+    search: the result of the look for its backups, before its first use.
     dependants: the workloads that stay stopped with its own while it has a `damage`.
     """
 
@@ -497,7 +550,8 @@ class StoredTransfers:
     dependants: tuple[str, ...] = ()
 
     def named(self, id: str) -> StoredTransfer | None:
-        return next((one for one in self.transfers if one.transfer.id == id), None)
+        """The transfer with this ID, if it is still kept."""
+        return next((stored for stored in self.transfers if stored.transfer.id == id), None)
 
 
 def wait_command(noun: str, name: str, kind: str) -> str:

@@ -1,4 +1,4 @@
-"""What the store knows about the upkeep of a repository: retention, pruning and checks. Times are wall times."""
+"""The stored record of a repository's upkeep: retention, pruning and checks. Times are wall times."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from skep.model.restic import Cause
 
 
 class Chore(StrEnum):
-    """The kinds of upkeep."""
+    """A kind of upkeep: forget old backups, delete the data that no snapshot needs, or verify the repository."""
 
     RETAIN = "retain"
     PRUNE = "prune"
@@ -18,7 +18,7 @@ class Chore(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Setback:
-    """A chore that has failed `count` times in a row, first at `since_s` and last at `at_s`.
+    """The failures of a chore: `count` in a row, the first at `since_s` and the last at `at_s`.
 
     subject: the `subject_of` the volume or stack whose retention has failed, or else empty. `keep` was its rule.
     """
@@ -35,7 +35,7 @@ class Setback:
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """The repository with this ID was found missing at `at_s`."""
+    """The loss of a repository: the one with restic's ID `id` was found missing at `at_s`."""
 
     id: str
     at_s: float
@@ -43,7 +43,10 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class DeclaredKeep:
-    """The retention of a volume, in the stack or workload with the key `owner`. Without a volume, of its sets."""
+    """A `keep` rule, as the stack or workload with the key `owner` declares it for a volume.
+
+    Without a volume, it is the rule for the backups of the whole stack.
+    """
 
     owner: str
     volume: str
@@ -60,7 +63,8 @@ class UpkeepRecord:
     is_damaged: a job has found errors, and no check of all data has passed since.
     jobs: the number of jobs that have ended.
     ids, losses: by the digest of an address, restic's ID of the repository there or "", and the last one that vanished.
-    restored_keeps: those of a store that was found restored at `restored_s`, which no user has deployed since.
+    restored_keeps: the rules in a store that was found restored at `restored_s`, which no user has deployed since.
+        They may be outdated, so they remove no backup.
     needs_check: the store was restored since the last check, and may have forgotten damage.
     """
 
@@ -79,4 +83,5 @@ class UpkeepRecord:
     needs_check: bool = False
 
     def setback(self, chore: Chore, subject: str = "") -> Setback | None:
-        return next((one for one in self.setbacks if (one.chore, one.subject) == (chore, subject)), None)
+        """The failures of this chore, if its last attempt has failed."""
+        return next((failed for failed in self.setbacks if (failed.chore, failed.subject) == (chore, subject)), None)

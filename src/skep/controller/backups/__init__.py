@@ -1,1 +1,25 @@
-"""Backs up, restores and moves volumes with restic jobs."""
+"""Backs up, restores and moves volumes with restic jobs. `planner/backups/` decides, and this package observes and
+acts.
+
+Each backup, restore or move is a *transfer*: a stored state machine. Its copies are made by short *jobs*, which are
+services or containers that run restic on the volume's node. A *pin* keeps a service on the node that has its data. A
+*mark* is a node label that says whether the node's copy is whole.
+
+1. `transfers.py` plans a request, and stores its transfer. `stack_volumes.py` does that for all volumes of a stack.
+2. `driver.py` then observes, stores the next state, and only then acts. Read it first. It sees the cluster through
+   `places.py`, prepares a stop with `stops.py`, and runs jobs through `restic_jobs.py`, at the pace of `job_work.py`.
+3. The driver stops no service itself. `guard.py` makes a workload's own reconcile keep it stopped while a transfer asks
+   for that, and ends the stop at its deadline even if the driver is stuck.
+
+A backup counts only if its writers were seen stopped throughout, unless it is taken `while: running`. A restore saves
+the data that it overwrites, and a move never writes its source. All three survive a crash, because a job is stored
+before it is created, and a job that writes is forgotten only once its end is certain. If the store itself goes back in
+time, `marks.py` corrects it from the cluster before any service may start on a half-written copy.
+
+The rest looks after repositories, and reports:
+
+- `policies.py` finds what is to be backed up. `upkeep.py` and `set_retention.py` remove old backups, and run checks.
+- `restored_keeps.py` holds retention after a restore of the store. `findings.py` notes a damaged or lost repository.
+- `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.
+- `problems.py` publishes the problems of backups and repositories.
+"""

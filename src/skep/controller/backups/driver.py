@@ -1,6 +1,8 @@
 """Takes each stored transfer to its end. `planner/backups/steps.py` decides.
 
-Every turn starts from the store, so a new leader just continues. A transfer has a task until its last job is removed.
+Each turn of a transfer observes, and then either stores the next state or acts on the present one. So nothing is done
+for a state that is not stored. Every turn starts from the store, so a new leader just continues. A transfer has a task
+until its last job is removed.
 """
 
 import asyncio
@@ -21,25 +23,28 @@ from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
 from skep.planner.backups import orders, steps
-from skep.planner.backups.records import noted
+from skep.planner.backups.records import with_progress
 from skep.planner.backups.reports import end_event
 from skep.planner.backups.steps import TransferFacts, Wait
 from skep.ports import Clock
 from skep.system.logs import log
 
-SIGHT_S = 2.0
+OBSERVE_S = 2.0
 """While a job runs, its volume's users are observed this often."""
 
 
 @dataclass(slots=True)
 class _Work(JobWork[StoredTransfer]):
-    """`sight_s` is the monotonic time at which the volume's users were last observed."""
+    """The memory of a transfer's task. `observed_s` is the monotonic time at which it last observed the cluster."""
 
-    sight_s: float = -math.inf
+    observed_s: float = -math.inf
 
 
 class TransferDriver:
-    """`wake` has a workload reconciled."""
+    """Carries out the stored backups, restores and moves of volumes, with one task for each.
+
+    `wake` asks for a reconcile of a workload.
+    """
 
     def __init__(
         self,
@@ -69,15 +74,17 @@ class TransferDriver:
         self._is_shared = is_shared
         await self._records.load()
         why = "skep's state was restored from a backup that was taken during this transfer"
-        for stored in self._records.unfinished() if is_restored else ():
-            if stored.transfer.is_active:
-                await self._abandon(stored.transfer, why)
+        if is_restored:
+            for stored in self._records.unfinished():
+                if stored.transfer.is_active:
+                    await self._abandon(stored.transfer, why)
         self._records.is_leading = True
 
     async def _abandon(self, transfer: Transfer, why: str) -> None:
         await self._records.change_transfer(transfer, lambda now: steps.abandoned(now, why, self._clock.wall_s()))
 
     async def run(self) -> None:
+        """Start the tasks of the loaded transfers. Later ones get theirs when they are stored."""
         self._attend()
 
     def _attend(self) -> None:
@@ -85,9 +92,9 @@ class TransferDriver:
         for stored in self._records.unfinished():
             key = _key(stored.transfer)
             if (work := self._tasks.get(key)) is None:
-                inherited = (*stored.jobs, *stored.spent) if self._is_shared else ()
                 work = _Work(stored, self._clock)
-                work.doubt(*(job.name for job in inherited))
+                if self._is_shared:  # the last leader's request to create one of them may still arrive
+                    work.doubt(*(job.name for job in (*stored.jobs, *stored.spent)))
                 self._tasks.start(key, work)
             elif work.stored != stored:
                 self._tasks.wake(key)
@@ -95,6 +102,7 @@ class TransferDriver:
     # --- The task of a transfer
 
     async def _step(self, work: _Work) -> float | None:
+        """Take one turn. Returns the pause until the next one, or None if nothing is left to do."""
         transfer = work.stored.transfer
         stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
         if stored is None or not (stored.transfer.is_active or stored.spent):
@@ -105,36 +113,45 @@ class TransferDriver:
         return work.pause_s()
 
     async def _after_error(self, work: _Work, error: str) -> float:
+        """Decide with the error of a turn as the only fact, so that deadlines and time limits still apply."""
         if work.stored.transfer.is_active:
             await self._decide(work.stored, work, TransferFacts(0.0, error=error))
         return work.pause_s(has_failed=True)
 
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
+        """Record what the present state implies, observe, and then either store the next state or act on this one."""
         transfer = stored.transfer
         await self._places.marks.recall(transfer.cluster)
         if self._records.document(transfer.cluster, transfer.volume).named(transfer.id) != stored:
-            return
-        if transfer.is_active and transfer.step is not TransferStep.DONE and not await self._has_cluster(transfer):
+            return  # it has changed meanwhile, perhaps because the marks have shown it to be outdated
+        has_steps_left = transfer.is_active and transfer.step is not TransferStep.DONE
+        if has_steps_left and not await self._has_cluster(transfer):
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
-        if not transfer.is_active or transfer.step is TransferStep.DONE:
-            stored = await self._sweep(stored, work)
+        if not has_steps_left:
+            stored = await self._remove_spent_jobs(stored, work)
         if not transfer.is_active:
             return
+        # The cluster and the store must both know that a copy is partial before a job writes it.
         await self._places.marks.set_due(stored)
-        for cargo in stored.items:
-            document = self._records.document(transfer.cluster, cargo.volume)
-            if noted(stored, cargo, document) != document:
-                await self._records.change(transfer.cluster, cargo.volume, partial(noted, stored, cargo))
+        await self._update_documents(stored)
         facts = replace(await self._observe(stored, work), stop_check=None)
         if steps.advance(stored, self._completed(stored, work, facts)) is steps.PREPARE_STOP:
             facts = await self._prepare_stop(stored, work, facts)
         if await self._decide(stored, work, facts):
             await self._act(stored, work, facts)
-            await self._sweep(stored, work)
+            await self._remove_spent_jobs(stored, work)
+
+    async def _update_documents(self, stored: StoredTransfer) -> None:
+        """Bring the document of each volume up to the transfer's state."""
+        cluster = stored.transfer.cluster
+        for item in stored.items:
+            document = self._records.document(cluster, item.volume)
+            if with_progress(stored, item, document) != document:
+                await self._records.change(cluster, item.volume, partial(with_progress, stored, item))
 
     async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
-        """This takes time, so the users are observed again."""
+        """Look for files that the stop would delete. That takes time, so the facts are then observed again."""
         self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, {}))
         check = await self._places.stops.prepare(stored, facts.observed or await self._places.observe(stored))
         return replace(await self._observe(stored, work), stop_check=check)
@@ -143,23 +160,30 @@ class TransferDriver:
         return transfer.cluster in await self._places.clusters.names()
 
     async def _observe(self, stored: StoredTransfer, work: _Work) -> TransferFacts:
+        """Observe the jobs, and after them the cluster. `_completed` adds the other facts.
+
+        The cluster is read less often while all jobs run, but always after one has ended, if the step depends on it.
+        """
         jobs = {
             job.name: work.refused.get(job.name) or await self._jobs.watch(orders.order_of(stored, job))
             for job in stored.jobs
         }
         work.note_bytes(jobs.values())
-        is_running = bool(jobs) and all(one and not one.outcome for one in jobs.values())
-        if not steps.needs_observation(stored) or (is_running and work.since(work.sight_s) < SIGHT_S):
+        all_jobs_run = bool(jobs) and all(state and not state.outcome for state in jobs.values())
+        if not steps.needs_observation(stored) or (all_jobs_run and work.since(work.observed_s) < OBSERVE_S):
             return TransferFacts(0.0, jobs=jobs)
-        work.sight_s = self._clock.monotonic_s()
+        work.observed_s = self._clock.monotonic_s()
         return TransferFacts(0.0, jobs=jobs, observed=await self._places.observe(stored))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
-        others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
+        """Add the facts that need no call: the time, the term, and the other transfers as they are right now."""
+        others = [other for other in self._records.unfinished() if other.transfer != stored.transfer]
         idle_s = work.idle_s
         term = self._records.term
-        new = [other.repository for other in self._records.reservations() if other.creates_repository]
-        return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others, being_created=new)
+        being_created = [other.repository for other in self._records.reservations() if other.creates_repository]
+        return replace(
+            facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others, being_created=being_created
+        )
 
     async def _decide(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> bool:
         """Store the next state. Returns True if there is none yet, so that the present one is to be carried out."""
@@ -167,14 +191,17 @@ class TransferDriver:
         waits: list[Wait] = []
 
         def advanced(now: StoredTransfer) -> StoredTransfer:
-            turn = steps.advance(now, self._completed(now, work, facts)) if now == stored else now
-            if isinstance(turn, Wait):
-                waits.append(turn)
+            # This runs under the store's lock, so two transfers cannot both find their repository free.
+            if now != stored:  # the facts are about a state that is gone, as after a cancel
                 return now
-            return turn
+            decision = steps.advance(now, self._completed(now, work, facts))
+            if isinstance(decision, Wait):
+                waits.append(decision)
+                return now
+            return decision
 
         after = await self._records.change_transfer(transfer, advanced)
-        if waits and waits[0].limit_s == math.inf:
+        if waits and waits[0].limit_s == math.inf:  # this time must not count against the limit of a later wait
             work.note_progress()
         self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)
         if after and not after.transfer.is_active:
@@ -186,32 +213,37 @@ class TransferDriver:
         return bool(waits)
 
     async def _act(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> None:
+        """Do what the stored state asks for: create its missing jobs, have its workloads stop, and set its pins."""
+        transfer = stored.transfer
         for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
             with work.creating(job.name):
                 await self._jobs.create(orders.order_of(stored, job))
-        for user in facts.observed.users if facts.observed and stored.transfer.step is TransferStep.STOP else ():
-            if user.is_unsettled and user.name not in stored.queued:
-                self._wake(Key(Kind.WORKLOAD, user.name))
+        if facts.observed and transfer.step is TransferStep.STOP:
+            for user in facts.observed.users:
+                if user.is_unsettled and user.name not in stored.queued:
+                    self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
-            await self._places.pin(stored.transfer.cluster, pins)
-            self._tasks.wake(_key(stored.transfer))
-        elif stored.transfer.step is TransferStep.CONSTRAIN:
-            await self._places.constrain(stored.transfer.cluster, stored.transfer.volumes)
+            await self._places.pin(transfer.cluster, pins)
+            self._tasks.wake(_key(transfer))
+        elif transfer.step is TransferStep.CONSTRAIN:  # a constraint needs its label first
+            await self._places.constrain(transfer.cluster, transfer.volumes)
 
-    # --- Spent jobs
+    # --- Spent jobs: those that have ended or were given up
 
-    async def _sweep(self, stored: StoredTransfer, work: _Work) -> StoredTransfer:
-        after = {job: await self._retire(stored, job, work) for job in stored.spent}
-        if all(job == left for job, left in after.items()):
+    async def _remove_spent_jobs(self, stored: StoredTransfer, work: _Work) -> StoredTransfer:
+        """Stop and remove the spent jobs as far as that is safe, and store which are left."""
+        remains = {job: await self._retire(stored, job, work) for job in stored.spent}
+        if all(job == left for job, left in remains.items()):
             return stored
 
-        def swept(now: StoredTransfer) -> StoredTransfer:
-            return replace(now, spent=tuple(left for job in now.spent if (left := after.get(job, job))))
+        def with_remains(now: StoredTransfer) -> StoredTransfer:
+            spent = (remains.get(job, job) for job in now.spent)  # more may have been added meanwhile
+            return replace(now, spent=tuple(filter(None, spent)))
 
-        return await self._records.change_transfer(stored.transfer, swept) or stored
+        return await self._records.change_transfer(stored.transfer, with_remains) or stored
 
     async def _retire(self, stored: StoredTransfer, job: StoredJob, work: _Work) -> StoredJob | None:
-        """Stop and remove a job. Returns what is left of it.
+        """Stop and remove a job. Returns its record if that must stay, and else None.
 
         It stays until no late request can create it again. One that writes to a volume stays until its end is certain.
         """
@@ -220,9 +252,11 @@ class TransferDriver:
         writes = job.step in orders.RESTORES
         if not await self._has_cluster(transfer):
             return None
-        is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S
+        is_harmless = not writes and not transfer.is_active
+        is_overdue = is_harmless and self._clock.wall_s() - transfer.ended_s > steps.END_S
         try:
             if work.is_doubted(job.name):
+                # A job that exists and has ended for good keeps its name taken, so a late request can do nothing.
                 is_sealed = job.is_sealed or (await self._jobs.stop(order) and bool(await self._jobs.observe(order)))
                 return replace(job, is_sealed=is_sealed)
             if not (job.has_ended or is_overdue or await self._jobs.stop(order)):
@@ -240,12 +274,13 @@ def _key(transfer: Transfer) -> str:
 
 
 def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> TransferProgress:
-    """The total of a restore's job grows while it compares files, so the snapshot's size counts until it is reached."""
+    """The progress that users see while a step waits."""
     step = stored.transfer.step
-    states = [one for one in jobs.values() if one]
-    done = sum(one.done_bytes for one in states)
-    total = sum(one.total_bytes for one in states)
+    states = [state for state in jobs.values() if state]
+    done = sum(state.done_bytes for state in states)
+    total = sum(state.total_bytes for state in states)
+    # A read reports no total, and that of a restore grows while it compares files. The snapshots' size stands in.
     if step is TransferStep.READ or (total and step in (TransferStep.FIRST_RESTORE, TransferStep.RESTORE)):
         volumes = {job.volume for job in stored.jobs}
-        total = max(total, sum(one.size_bytes or 0 for one in stored.items if one.volume in volumes))
+        total = max(total, sum(item.size_bytes or 0 for item in stored.items if item.volume in volumes))
     return TransferProgress(step, wait.why, min(done, total) if step is TransferStep.READ else done, total)

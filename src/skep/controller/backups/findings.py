@@ -1,4 +1,4 @@
-"""Stores what each job shows about its repository. `planner/backups/findings.py` decides."""
+"""Stores what a restic job shows about its repository: damage, or its loss. `planner/backups/findings.py` decides."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -18,7 +18,10 @@ from skep.ports import Clock
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """`is_plain` says whether a cluster consists of plain Engines."""
+    """Listens to the outcomes of all restic jobs, and notes a repository that is damaged, emptied or replaced.
+
+    `is_plain` says whether a cluster consists of plain Engines.
+    """
 
     documents: Documents[UpkeepRecord]
     transfers: TransferRecords
@@ -27,11 +30,11 @@ class Findings:
     clock: Clock
 
     async def note(self, repository: Repository, order: Order, state: JobState) -> None:
-        """This can be repeated. An unreadable record stops only the repository's upkeep, which reports it."""
+        """Store what a job's outcome says about its repository. This can be repeated."""
         failure = state.outcome if isinstance(state.outcome, JobFailure) else None
         now_s = self.clock.wall_s()
         new = UpkeepRecord(repository.name, now_s)
-        with suppress(RefusedError):
+        with suppress(RefusedError):  # an unreadable record stops only the repository's upkeep, which reports it
             if failure and failure.cause is Cause.DAMAGED:
                 damaged = partial(findings.with_damage, message=failure.message, now_s=now_s)
                 await self.documents.update(new.name, new, damaged)
@@ -39,7 +42,12 @@ class Findings:
                 await self._note_id(repository, order, new, state.repository_id)
 
     async def _note_id(self, repository: Repository, order: Order, new: UpkeepRecord, id: str) -> None:
-        """Volumes and stacks come first, so that a crash in between leaves the old ID to be missed again."""
+        """Store the ID that a job has found, or "" for no repository, and note which last backups are lost or back.
+
+        Volumes and stacks come first, so that a crash in between leaves the old ID to be missed again. `new` is the
+        record for
+        a repository that has none yet.
+        """
 
         def address_of(cluster: str, node: str) -> str:
             return findings.address_of(repository, cluster, node, is_plain=self.is_plain(cluster))

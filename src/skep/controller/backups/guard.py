@@ -25,11 +25,16 @@ from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of
 
 RECALL_S = 2.0
-"""The pause after the marks could not be read."""
+"""The pause before the next reconcile, after the marks of partial copies could not be read."""
 
 
 class TransferGuard:
-    """Implements `Backend` around that of workloads. While no transfer is active, it reads only each term's marks."""
+    """Wraps the `Backend` of workloads, and has a workload stopped while a transfer or a half-restored volume needs
+    that.
+
+    While no transfer is active, it only reads the marks of partial copies, once in each term. `wake` asks for a
+    reconcile.
+    """
 
     def __init__(
         self, backend: Backend, marks: Marks, topology: Topology, clock: Clock, wake: Callable[[Key], None]
@@ -44,20 +49,25 @@ class TransferGuard:
         self._records.listeners.append(self._wake_released)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        unknown = await self._recall(document, record, world)
+        """Resolve a workload as usual, or as a stopped one. If its volumes may be incomplete, its changes are held."""
+        why_unknown = await self._recall(document, record, world)
         halt = await self._halt(document, record, world) if self._records.open() else None
         if halt is None:
             resolved = await self._backend.resolve(document, record, world)
-            if not unknown or resolved.desired.hold or resolved.desired.stopped:
+            if not why_unknown or resolved.desired.hold or resolved.desired.stopped:
                 return resolved
-            return replace(resolved, desired=replace(resolved.desired, hold=unknown), poll_s=RECALL_S)
+            return replace(resolved, desired=replace(resolved.desired, hold=why_unknown), poll_s=RECALL_S)
         resolved = await self._backend.resolve(replace(document, stopped=Stop("", 0.0)), record, world)
-        left_s = max(0.0, halt.deadline_s - self._clock.wall_s()) if halt.deadline_s else None
-        poll_s = min(left_s, resolved.poll_s or math.inf) if left_s is not None else resolved.poll_s
+        poll_s = resolved.poll_s
+        if halt.deadline_s:  # the reconcile at the deadline ends the stop, even if the driver is stuck
+            left_s = max(0.0, halt.deadline_s - self._clock.wall_s())
+            poll_s = min(left_s, poll_s or math.inf)
         return replace(resolved, desired=replace(resolved.desired, halted=halt.why), poll_s=poll_s)
 
     async def _recall(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> str:
-        """Returns why the workload must wait, or ""."""
+        """Have the store corrected from the cluster's marks. Returns why that has failed, so that the workload waits,
+        or "".
+        """
         spec = spec_of(document.spec)
         if isinstance(spec, WorkloadSpec) and any(map(is_local, spec.mounts)) and not document.removed:
             try:
@@ -67,15 +77,19 @@ class TransferGuard:
         return ""
 
     async def _halt(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Halt | None:
-        """An expiry is stored before the workload starts, so the transfer cannot move the pin after that."""
+        """The stop that the workload's volumes ask for, if any. Transfers that are past their deadline are failed
+        first.
+
+        Their failure is thus stored before the workload starts, so they cannot move the pin after that.
+        """
         spec = spec_of(document.spec)
         cluster = record.made_in or self._topology.cluster_of(document, world)
         assert isinstance(spec, WorkloadSpec)
         if document.removed or must_not_run(document) or not cluster or not self._halt_of(cluster, spec):
             return None
-        for one in self._records.unfinished():
-            if expired(one, self._clock.wall_s()) != one:
-                await self._records.change_transfer(one.transfer, lambda now: expired(now, self._clock.wall_s()))
+        for stored in self._records.unfinished():
+            if expired(stored, self._clock.wall_s()) != stored:
+                await self._records.change_transfer(stored.transfer, lambda now: expired(now, self._clock.wall_s()))
         if halt := self._halt_of(cluster, spec):
             self._halted[document.key] = (cluster, spec, halt)
         return halt
@@ -84,6 +98,7 @@ class TransferGuard:
         return halt_of(spec, self._records.open(cluster))
 
     def _wake_released(self, cluster: str, volume: str) -> None:
+        """Ask for a reconcile of each stopped workload whose stop has ended or changed."""
         for key, (place, spec, halt) in list(self._halted.items()):
             if self._halt_of(place, spec) != halt:
                 del self._halted[key]

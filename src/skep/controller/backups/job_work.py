@@ -13,9 +13,9 @@ from skep.model.sets import StoredStackTransfer
 from skep.model.transfers import StoredTransfer
 from skep.ports import Clock
 
+# A step is observed after a twentieth of its age, within these limits. No event reports the end of a task.
 POLL_MIN_S = 0.05
 POLL_MAX_S = 2.0
-"""A step is observed after a twentieth of its age, within these limits. No event reports the end of a task."""
 
 CLEANUP_MAX_S = 30.0
 """The longest pause between attempts to remove the jobs of a transfer that has ended."""
@@ -25,10 +25,12 @@ Stored = TypeVar("Stored", StoredTransfer, StoredStackTransfer)
 
 @dataclass(slots=True)
 class JobWork(Generic[Stored]):
-    """Times are monotonic.
+    """A driver's memory between the turns of one transfer. None of it is stored, and its times are monotonic.
 
     stored: the transfer's state at the start of the present turn.
-    stage, done_bytes: how far it had come at `stage_s` and `progress_s`. Only running jobs count bytes.
+    stage: any value that changes when the transfer gets further. It last did so at `stage_s`.
+    done_bytes: the most that the running jobs of this stage have reported.
+    progress_s: when the transfer last made progress.
     doubted: by job, when a request to create it may last have been sent without a response.
     refused: the jobs that could not be created, with their outcomes.
     """
@@ -47,19 +49,23 @@ class JobWork(Generic[Stored]):
 
     @property
     def idle_s(self) -> float:
+        """The time since the last progress."""
         return self.since(self.progress_s)
 
     def begin_turn(self, stored: Stored, stage: object) -> None:
+        """Take the state of a new turn. A new `stage` counts as progress."""
         self.stored = stored
         if stage != self.stage:
             self.stage = stage
             self.done_bytes = 0
-            self.stage_s = self.progress_s = self.clock.monotonic_s()
+            self.stage_s = self.clock.monotonic_s()
+            self.progress_s = self.stage_s
 
     def note_progress(self) -> None:
         self.progress_s = self.clock.monotonic_s()
 
     def note_bytes(self, jobs: Iterable[JobState | None]) -> None:
+        """Count it as progress if the jobs have copied more than before."""
         if (done := sum(job.done_bytes for job in jobs if job)) > self.done_bytes:
             self.done_bytes = done
             self.note_progress()
@@ -67,9 +73,11 @@ class JobWork(Generic[Stored]):
     def pause_s(self, *, has_failed: bool = False) -> float:
         """The time until the next turn."""
         most_s = POLL_MAX_S if self.stored.transfer.is_active else CLEANUP_MAX_S
-        return min(most_s, max(POLL_MAX_S / 4 if has_failed else POLL_MIN_S, self.since(self.stage_s) / 20))
+        least_s = POLL_MAX_S / 4 if has_failed else POLL_MIN_S
+        return min(most_s, max(least_s, self.since(self.stage_s) / 20))
 
     def doubt(self, *jobs: str) -> None:
+        """Note that a request to create these jobs may still be on its way."""
         self.doubted |= dict.fromkeys(jobs, self.clock.monotonic_s())
 
     def is_doubted(self, job: str) -> bool:
@@ -78,7 +86,7 @@ class JobWork(Generic[Stored]):
 
     @contextmanager
     def creating(self, job: str) -> Iterator[None]:
-        """Wrap the request that creates a job. A rejection becomes its outcome."""
+        """Wrap the request that creates a job. A rejection becomes its outcome, and no response puts it in doubt."""
         try:
             yield
         except RejectedError as error:

@@ -1,6 +1,6 @@
 """Keeps the facts about partial copies in the cluster, where a restore of skep's state cannot take them back.
 
-`planner/backups/marks.py` decides.
+They are *marks*: node labels that say whether the node's copy of a volume is whole. `planner/backups/marks.py` decides.
 """
 
 import asyncio
@@ -22,7 +22,10 @@ from skep.ports import Clock
 
 
 class Marks:
-    """UnavailableError and NotReadyError mean that the cluster cannot be seen now."""
+    """Writes the marks of transfers, and corrects the store from the marks and jobs that a cluster has.
+
+    UnavailableError and NotReadyError mean that the cluster cannot be seen now.
+    """
 
     def __init__(self, pins: Pins, jobs: Jobs, clock: Clock, *, has_repositories: bool) -> None:
         self._pins = pins
@@ -32,8 +35,10 @@ class Marks:
         self.records = pins.transfers
         self._job_labels = {CONTROLLER_LABEL: jobs.controller, VOLUME_LABEL: ""}
         self._recalled: set[tuple[str, str]] = set()
+        """The clusters and plain Engines that were read in this term. The engine is empty for a Swarm."""
         self._locks: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._sent: dict[tuple[str, str], Mark] = {}
+        """The last mark that was set, by node ID and volume."""
 
     async def set_due(self, stored: StoredTransfer) -> None:
         """Set the marks of this state of a transfer. Only a new one costs a call."""
@@ -56,11 +61,14 @@ class Marks:
         for engine in await self._engines(cluster):
             async with self._locks[cluster, engine]:
                 if (cluster, engine) not in self._recalled:
-                    await (self._recall_engine(cluster, engine) if engine else self._recall_swarm(cluster))
+                    if engine:
+                        await self._recall_engine(cluster, engine)
+                    else:
+                        await self._recall_swarm(cluster)
                     self._recalled.add((cluster, engine))
 
     async def _engines(self, cluster: str) -> list[str]:
-        """The sources of the plain Engines that respond, or "" for a Swarm."""
+        """The places that `recall` reads: the sources of the plain Engines that respond, or a single "" for a Swarm."""
         seen = await self._jobs.static.snapshot(cluster) if self._jobs.static.has(cluster) else None
         if seen and seen.kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
             may_have_jobs = self._has_repositories and seen.kind is ClusterKind.ENGINE
@@ -68,10 +76,12 @@ class Marks:
         return [""] if cluster in await self._jobs.clusters.names() else []
 
     async def _recall_engine(self, cluster: str, engine: str) -> None:
+        """Adopt the unknown jobs of a plain Engine. It has no marks."""
         containers = await self._jobs.static.engine(cluster, engine).containers(self._job_labels)
         await self._adopt_orphans(cluster, (container.labels for container in containers), engine)
 
     async def _recall_swarm(self, cluster: str) -> None:
+        """Adopt a Swarm's unknown jobs, end the transfers that its marks show outdated, and correct the documents."""
         async with self._jobs.manager(cluster) as manager:
             data = SwarmData(await manager.nodes(), (), (), await self._pins.stored(cluster))
             volumes = sorted({volume for node in data.nodes for volume in marks_on(node)})
@@ -88,6 +98,7 @@ class Marks:
             await self.records.change(cluster, volume, partial(marks.with_marks, data=data, transfers=transfers))
 
     async def _adopt_orphans(self, cluster: str, jobs: Iterable[Mapping[str, str]], engine: str = "") -> None:
+        """Store each job that no transfer names, so that the driver stops it. `jobs` has the labels of each."""
         known = {job.name for stored in self.records.unfinished() for job in (*stored.jobs, *stored.spent)}
         for job in (marks.job_of(labels, engine) for labels in jobs):
             if job.name.removesuffix(DISK) not in known:

@@ -1,4 +1,8 @@
-"""Finds a volume's cluster and nodes, and observes its users, on a Swarm or on plain Engines."""
+"""Finds a volume's cluster and nodes, pins it, and observes its users, on a Swarm or on plain Engines.
+
+A *user* is a service, run or container that mounts the volume. Each is judged from two sides: the store says what its
+workload should do, and the cluster shows what it does.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
@@ -45,6 +49,11 @@ from skep.store.documents import SpecDocument, spec_of
 TASK_LABEL = "com.docker.swarm.task.id"
 
 _ENDED = ("created", "exited", "dead")
+"""The states of a container in which it has no process."""
+
+
+_BEFORE_STOP = (TransferStep.QUEUED, TransferStep.WAIT)
+"""The steps in which a transfer is planned, or looks for all that its stop would affect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +67,11 @@ class _Declared:
 
 @dataclass(frozen=True, slots=True)
 class Places:
-    """`find_node` takes a node's name and cluster, and returns its ID. `engine_of` returns its engine, if known."""
+    """Reads and changes the volumes of clusters, for the plans and the steps of transfers.
+
+    find_node: takes a node's name and cluster, and returns its ID.
+    engine_of: returns a node's own engine, if that is known.
+    """
 
     catalog: SpecCatalog
     observations: Observations
@@ -74,13 +87,15 @@ class Places:
     # --- Requests
 
     async def cluster_of(self, volume: str, named: str) -> str:
-        """The named cluster, or the one that knows the volume, or the only one. This calls no engine."""
+        """Find a volume's cluster: the named one, or the one that knows the volume, or the only one. This calls no
+        engine.
+        """
         names = await self.clusters.names()
         if named and named not in names:
             raise NotFoundError(unplaced(named, names))
         if named or len(names) == 1:
             return named or names[0]
-        used = [one for one in names if await self.is_used(one, volume)]
+        used = [name for name in names if await self.is_used(name, volume)]
         found = used or sorted(self.pins.transfers.clusters_of(volume).intersection(names))
         if len(found) > 1:
             raise RefusedError(f"the clusters {', '.join(found)} each have a volume {volume}. Add --cluster")
@@ -91,22 +106,23 @@ class Places:
 
     async def is_used(self, cluster: str, volume: str) -> bool:
         """Whether a workload of the cluster mounts the volume, or it has a pin there."""
-        is_mounted = any(volume in mounted(one) for one in await self.specs(cluster))
+        is_mounted = any(volume in mounted(spec) for spec in await self.specs(cluster))
         return is_mounted or volume in await self.pins.stored(cluster)
 
     async def specs(self, cluster: str) -> list[WorkloadSpec]:
         """The cluster's workloads with mounts. One that names no cluster belongs to that of its members."""
         declared = await self.pins.declared(cluster)
-        return [one for one in declared if self.observations.made_in(one.key) in ("", cluster)]
+        return [spec for spec in declared if self.observations.made_in(spec.key) in ("", cluster)]
 
     async def route(self, request: TransferRequest, cluster: str) -> Route:
+        """Find the volumes and nodes of a request."""
         await self.marks.recall(cluster)
         if (engines := await self.engine_volumes(cluster)) is not None:
             return plans.route_on_engines(request, engines, await self.specs(cluster))
         return plans.route_on_swarm(request, *await self.survey(cluster, request.node))
 
     async def survey(self, cluster: str, node: str) -> tuple[VolumeSurvey, Node | None]:
-        """A Swarm, and its node with this name, if any is given."""
+        """Read where a Swarm's volumes are. Also returns its node with this name, if any is given."""
         if cluster in self.pins.shared:
             raise RefusedError(f"the volumes of cluster {cluster} are on no node: its settings say shared_volumes")
         node_id = await self.find_node(node, cluster) if node else ""
@@ -121,9 +137,12 @@ class Places:
 
     async def engine_volumes(self, cluster: str) -> Sequence[EngineVolumes] | None:
         """The volumes of each plain Engine, or None if the cluster is of another kind."""
-        if not self.static.has(cluster) or (seen := await self.static.snapshot(cluster)).kind is not ClusterKind.ENGINE:
+        if not self.static.has(cluster):
             return None
-        return await asyncio.gather(*(self._volumes_of(cluster, one) for one in seen.engines))
+        seen = await self.static.snapshot(cluster)
+        if seen.kind is not ClusterKind.ENGINE:
+            return None
+        return await asyncio.gather(*(self._volumes_of(cluster, engine) for engine in seen.engines))
 
     async def _volumes_of(self, cluster: str, engine: EngineState) -> EngineVolumes:
         found = EngineVolumes(engine.source, engine.hostname or engine.source)
@@ -132,9 +151,10 @@ class Places:
                 volumes = await self.static.engine(cluster, engine.source).volumes({})
         except (SkepError, TimeoutError) as error:
             return replace(found, error=str(error) or f"no response within {LOOK_S:g} s")
-        return replace(found, volumes={one.name for one in volumes})
+        return replace(found, volumes={volume.name for volume in volumes})
 
     async def read(self, cluster: str, volumes: Collection[str] | None, names: Collection[str] = ()) -> SwarmData:
+        """Read a Swarm. With `volumes`, only the tasks of their services, and of the services `names`, are listed."""
         try:
             return await self.pins.read(cluster, await self.clusters.manager(cluster), volumes, names)
         except UnavailableError:
@@ -145,32 +165,42 @@ class Places:
         """Pin each volume to the node with this ID."""
         async with self.pins.lock(cluster):
             manager = await self.clusters.manager(cluster)
-            known = {one.id: one for one in await manager.nodes()}
+            known = {node.id: node for node in await manager.nodes()}
             for volume, id in nodes.items():
                 if id in known:
                     await self.pins.change(cluster, manager, volume, pin_to(volume, known[id], labelled=True))
 
     async def constrain(self, cluster: str, volumes: Sequence[str]) -> None:
-        """Give their services the constraints of these volumes, which must have their labels."""
+        """Add the pins' constraints to the services of these volumes. The nodes must have the pins' labels already."""
         async with self.pins.lock(cluster):
-            for service in _loose(await self.read(cluster, volumes), volumes):
+            for service in _unconstrained(await self.read(cluster, volumes), volumes):
                 if is_settled(service):
                     await constrain(await self.clusters.manager(cluster), service, volumes)
 
     # --- Users
 
     async def observe(self, stored: StoredTransfer) -> TransferObservation:
-        """The workloads are read first. Once one has taken notice of the stop, the cluster shows all that it did."""
-        if stored.transfer.stack and stored.transfer.step in (TransferStep.QUEUED, TransferStep.WAIT):
+        """Observe the nodes, pins and users of a transfer's volumes.
+
+        The workloads are read before the cluster. Once one has taken notice of the stop, the cluster therefore shows
+        all that it did, and no start of it can be missed.
+        """
+        if stored.transfer.stack and stored.transfer.step in _BEFORE_STOP:
             stored = replace(stored, dependants=await self._dependants(stored) if will_start(stored) else ())
         declared = await self._declared(stored)
-        observed = await (self._on_swarm if stored.on_swarm else self._on_engine)(stored, declared)
-        users = {name: one.user for name, one in declared.items()} | {one.name: one for one in observed.users}
-        users |= {one.name: one for one in self._runs(stored, declared)}
+        if stored.on_swarm:
+            observed = await self._on_swarm(stored, declared)
+        else:
+            observed = await self._on_engine(stored, declared)
+        users = {name: workload.user for name, workload in declared.items()}
+        users |= {user.name: user for user in observed.users}
+        users |= {run.name: run for run in self._runs(stored, declared)}
         return replace(observed, users=tuple(users.values()), dependants=stored.dependants)
 
     async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
-        """A user of the volumes may belong to another stack."""
+        """The workloads that depend on the volumes' users. A user may belong to another stack, whose graph then counts
+        too.
+        """
         users = await self._declared(replace(stored, dependants=()))
         graph: dict[str, tuple[Dependency, ...]] = {}
         for stack in sorted({user.spec.stack.stack for user in users.values() if user.spec.stack}):
@@ -179,6 +209,7 @@ class Places:
         return turns.dependants_of(users, graph)
 
     async def _declared(self, stored: StoredTransfer) -> dict[str, _Declared]:
+        """The workloads that the transfer concerns, by name, as the store knows them."""
         found = {}
         cluster = stored.transfer.cluster
         for document in await self.catalog.list(Kind.WORKLOAD):
@@ -192,111 +223,127 @@ class Places:
         return found
 
     async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> User:
+        """Judge a workload from its spec and its last reconcile, without a look at the cluster."""
         record = await self.observations.record(document.key)
         seen = self.observations.seen(document.key)
-        is_foreign = bool(document.fault) or is_taken_over(document, record)
+        is_unmanaged = bool(document.fault) or is_taken_over(document, record)
         has_replicas = not document.removed and (bool(spec.count) or spec.mode == "global")
-        should_run = has_replicas and not stopped_by(document) and not is_foreign
-        is_starting = any(one.kind is not ActionKind.STOP for one in record.ledger.entries)
+        should_run = has_replicas and not stopped_by(document) and not is_unmanaged
+        is_starting = any(entry.kind is not ActionKind.STOP for entry in record.ledger.entries)
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
         is_job = _is_job(stored, spec) or bool(record.ledger.completed)
-        is_held = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
+        has_damaged_volume = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
         return User(
             spec.name,
-            is_managed=not is_foreign,
-            is_wanted=should_run and not is_job and not is_held,
+            is_managed=not is_unmanaged,
+            is_wanted=should_run and not is_job and not has_damaged_volume,
             is_releasing=should_run and not is_job and record.begun > record.settled and is_newer(document, record),
-            is_unsettled=document.removed or (has_replicas and not is_foreign and not has_noticed),
+            is_unsettled=document.removed or (has_replicas and not is_unmanaged and not has_noticed),
             is_bystander=not disturbs(stored, spec),
         )
 
     def _damaged(self, stored: StoredTransfer) -> list[StoredTransfers]:
-        """The volumes on which no service starts, even after this transfer."""
+        """The documents of the half-restored volumes on which no service starts, even after this transfer."""
         transfer = stored.transfer
         records = self.pins.transfers
-        marked = [document for document in records.open(transfer.cluster) if document.damage]
-        others = (document for document in marked if document.volume not in transfer.volumes)
-        return marked if stored.outcome else [one for one in others if records.of(one.cluster, one.volume).damage]
+        damaged = [document for document in records.open(transfer.cluster) if document.damage]
+        if stored.outcome:  # a transfer that has failed mends nothing
+            return damaged
+        others = (document for document in damaged if document.volume not in transfer.volumes)
+        # `of` hides the damage that another active transfer may mend.
+        return [document for document in others if records.of(document.cluster, document.volume).damage]
 
     def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[User]:
         """The runs that the transfer waits for. Later ones wait for it."""
-        if stored.transfer.step not in (TransferStep.QUEUED, TransferStep.WAIT):
+        if stored.transfer.step not in _BEFORE_STOP:
             return
         for runs in filter(None, map(self.runs.known, workloads)):
             earlier = (run for run in runs.history.runs if run.state.is_active and run.created_s <= stored.since_s)
             yield from (User(run.name, is_busy=True) for run in earlier)
 
     async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
+        """Observe a transfer's volumes in a Swarm."""
         transfer = stored.transfer
         nodes = watched_nodes(stored)
-        volumes = transfer.volumes
         data = await self.read(transfer.cluster, transfer.volumes, declared)
-        is_backup = transfer.kind is TransferKind.BACKUP
-        guarded = {*guarded_volumes(stored)}
-        services = [one for one in data.services if guarded.intersection(local_volumes(one.spec, written=is_backup))]
-        found = [pin for volume in volumes if (pin := site_of(data, volume).pin)]
-        pins = {pin.volume: pin.node_id for pin in found}
-        alive = {node.id for node in data.nodes if transfer.stack and node.state != "down"}  # for the order of its stop
-        users = [
-            replace(_service_user(data, one, declared, {*nodes, *alive}, pins), is_bystander=False) for one in services
-        ]
-        others = (service for service in data.services if service.name in declared and service not in services)
-        users += [_service_user(data, service, declared, alive, pins) for service in others if transfer.stack]
-        if transfer.step in (TransferStep.QUEUED, TransferStep.WAIT):
-            users += await self._strangers(stored, [one for one in data.nodes if one.id in nodes])
-        changes = plans.node_changes(stored)
-        specs = await self.specs(transfer.cluster) if changes else ()
+        pins = [pin for volume in transfer.volumes if (pin := site_of(data, volume).pin)]
+        homes = {pin.volume: pin.node_id for pin in pins}
+        services = _mounting_services(stored, data)
+        users = _service_users(stored, data, services, declared, homes)
+        if transfer.step in _BEFORE_STOP:
+            users += await self._unmanaged_containers(stored, [node for node in data.nodes if node.id in nodes])
+        placement_fault = await self._placement_fault(stored, data)
+        targets_lack_volumes = transfer.step is TransferStep.STOP and await self._targets_lack_volumes(stored, data)
+        task_ids = {task.id for service in services for task in data.tasks_of(service) if task.node_id in nodes}
+        may_constrain = transfer.step in (TransferStep.QUEUED, TransferStep.CONSTRAIN)
         return TransferObservation(
             users,
-            placement_fault=next(
-                filter(None, (plans.late_placement_fault(change, data, specs) for change in changes)), ""
-            ),
-            is_blank=transfer.step is TransferStep.STOP and await self._is_blank(stored, data),
-            marks={task.id for one in services for task in data.tasks_of(one) if task.node_id in nodes},
-            nodes={one.id: plans.closed_why(one) for one in data.nodes},
-            pins=pins,
-            strays={pin.volume: pin.strayed_to for pin in found if pin.strayed_to},
-            loose=[one.name for one in _loose(data, volumes)]
-            if transfer.step in (TransferStep.QUEUED, TransferStep.CONSTRAIN)
-            else (),
-            labels={volume: one.id for one in data.nodes for volume in volumes_on(one) if pins.get(volume) == one.id},
+            task_ids,
+            nodes={node.id: plans.closed_why(node) for node in data.nodes},
+            pins=homes,
+            labels={name: node.id for node in data.nodes for name in volumes_on(node) if homes.get(name) == node.id},
+            strays={pin.volume: pin.strayed_to for pin in pins if pin.strayed_to},
+            loose=[service.name for service in _unconstrained(data, transfer.volumes)] if may_constrain else (),
+            placement_fault=placement_fault,
+            targets_lack_volumes=targets_lack_volumes,
         )
 
-    async def _is_blank(self, stored: StoredTransfer, data: SwarmData) -> bool:
-        for cargo in stored.items:
-            node = data.node(cargo.target_id) if cargo.is_new else None
-            if not (node and (await self.pins.look_for(stored.transfer.cluster, cargo.volume, [node])).lacks):
+    async def _placement_fault(self, stored: StoredTransfer, data: SwarmData) -> str:
+        """Why services could no longer follow their volumes to a new node, or ""."""
+        changes = plans.node_changes(stored)
+        specs = await self.specs(stored.transfer.cluster) if changes else ()
+        faults = (plans.late_placement_fault(change, data, specs) for change in changes)
+        return next(filter(None, faults), "")
+
+    async def _targets_lack_volumes(self, stored: StoredTransfer, data: SwarmData) -> bool:
+        """Whether all volumes were new to their targets in the plan, and these nodes' engines still say so."""
+        for item in stored.items:
+            node = data.node(item.target_id) if item.is_new else None
+            if node is None:
+                return False
+            presence = await self.pins.look_for(stored.transfer.cluster, item.volume, [node])
+            if not presence.lacks:
                 return False
         return True
 
-    async def _strangers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[User]:
-        """Containers that belong to no service. Only a node's own engine shows them, and a copy needs no way to it."""
+    async def _unmanaged_containers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[User]:
+        """The running containers that mount the volumes and belong to no service, so that no stop would reach them.
+
+        Only a node's own engine shows them. A copy needs no way to that engine, so a node without one is passed over.
+        """
+        if TransferStep.STOP not in stored.steps:
+            return []
         found: list[Container] = []
-        for node in nodes if TransferStep.STOP in stored.steps else ():
+        for node in nodes:
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(LOOK_S):
-                    engine = await self.engine_of(stored.transfer.cluster, node)
-                    found += _mounting(await engine.containers({}), stored) if engine else ()
-        strangers = (one for one in found if TASK_LABEL not in one.labels and one.state not in _ENDED)
-        return [User(f"container {one.name}", is_managed=False, is_active=True) for one in strangers]
+                    if engine := await self.engine_of(stored.transfer.cluster, node):
+                        found += _mounting_containers(await engine.containers({}), stored)
+        return [
+            User(f"container {container.name}", is_managed=False, is_active=True)
+            for container in found
+            if TASK_LABEL not in container.labels and container.state not in _ENDED
+        ]
 
     async def _on_engine(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
+        """Observe a transfer's volume on its plain Engine."""
         [source] = watched_nodes(stored)
-        containers = _mounting(await self.static.engine(stored.transfer.cluster, source).containers({}), stored)
-        users = {name: one.user for name, one in declared.items()}
-        marks = set()
-        for one in containers:
-            name = one.labels.get(WORKLOAD_LABEL) or self._adopter(one, declared)
-            runs = one.state not in _ENDED
-            if RUN_LABEL in one.labels:
-                users[one.name] = User(one.name, is_active=runs, is_busy=runs)
+        containers = _mounting_containers(
+            await self.static.engine(stored.transfer.cluster, source).containers({}), stored
+        )
+        users = {name: workload.user for name, workload in declared.items()}
+        container_ids = set()
+        for container in containers:
+            name = container.labels.get(WORKLOAD_LABEL) or self._adopter(container, declared)
+            runs = container.state not in _ENDED
+            if RUN_LABEL in container.labels:
+                users[container.name] = User(container.name, is_active=runs, is_busy=runs)
             elif name in declared:
                 user = users[name]
                 restart = with_restart(declared[name].spec).restart
-                is_up = one.state == "running" and one.health in ("", "healthy")
-                is_up = is_up or (
-                    restart.is_one_shot and one.state == "exited" and stored.transfer.step is TransferStep.START
-                )
+                is_healthy = container.state == "running" and container.health in ("", "healthy")
+                has_finished = restart.is_one_shot and container.state == "exited"
+                is_up = is_healthy or (has_finished and stored.transfer.step is TransferStep.START)
                 users[name] = replace(
                     user,
                     is_active=user.is_active or runs,
@@ -304,37 +351,72 @@ class Places:
                     is_busy=user.is_busy or (runs and restart.once),
                 )
             elif name and await self.catalog.get(Key(Kind.WORKLOAD, name)):
-                continue  # it only reads
+                continue  # the transfer does not concern its workload, so it only reads
             else:
-                users[one.name] = User(f"container {one.name}", is_managed=False, is_active=runs, is_up=runs)
-            marks.add(one.id)
-        return TransferObservation(tuple(users.values()), marks, {source: ""})
+                users[container.name] = User(
+                    f"container {container.name}", is_managed=False, is_active=runs, is_up=runs
+                )
+            container_ids.add(container.id)
+        return TransferObservation(tuple(users.values()), container_ids, {source: ""})
 
     def _adopter(self, container: Container, workloads: Collection[str]) -> str:
         """The workload that has adopted a container, which therefore lacks skep's labels, or ""."""
         for name in workloads:
             seen = self.observations.seen(Key(Kind.WORKLOAD, name))
-            if seen and any(one.id == container.id and not one.foreign for one in seen.observed.members):
+            if seen and any(member.id == container.id and not member.foreign for member in seen.observed.members):
                 return name
         return ""
 
 
 def _is_job(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
-    """A migration need not have the mode of a job. It is one if another service waits for it to complete."""
+    """Whether a workload runs once and ends.
+
+    A migration need not have the mode of a job. It is one if another service waits for it to complete.
+    """
     needs = (need for dependant in stored.dependants for need in dependant.needs)
     return spec.restart.once or any((need.service, need.condition) == (spec.name, "completed") for need in needs)
 
 
-def _loose(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
+def _unconstrained(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
     """The services that Swarm may start on another node. A job that has finished starts nowhere."""
     names = {name for volume in volumes for name in site_of(data, volume).unpinned}
-    services = (one for one in data.services if one.name in names and RUN_LABEL not in one.labels)
-    return [one for one in services if not would_rerun(data, one, volumes)]
+    services = (service for service in data.services if service.name in names and RUN_LABEL not in service.labels)
+    return [service for service in services if not would_rerun(data, service, volumes)]
 
 
-def _mounting(containers: Sequence[Container], stored: StoredTransfer) -> list[Container]:
-    users = (one for one in containers if any(volume.name in guarded_volumes(stored) for volume in one.volumes))
-    return [one for one in users if HELPER_LABEL not in one.labels]
+def _mounting_containers(containers: Sequence[Container], stored: StoredTransfer) -> list[Container]:
+    """The containers that mount a volume whose users matter now, apart from skep's own restic jobs."""
+    guarded = guarded_volumes(stored)
+    users = (container for container in containers if any(volume.name in guarded for volume in container.volumes))
+    return [container for container in users if HELPER_LABEL not in container.labels]
+
+
+def _mounting_services(stored: StoredTransfer, data: SwarmData) -> list[Service]:
+    """The services that mount a volume whose users matter now. A backup minds only those that write."""
+    guarded = {*guarded_volumes(stored)}
+    is_backup = stored.transfer.kind is TransferKind.BACKUP
+    return [
+        service for service in data.services if guarded.intersection(local_volumes(service.spec, written=is_backup))
+    ]
+
+
+def _service_users(
+    stored: StoredTransfer,
+    data: SwarmData,
+    mounting: Sequence[Service],
+    declared: Mapping[str, _Declared],
+    homes: Mapping[str, str],
+) -> list[User]:
+    """The users for the services that mount the volumes, and in a stack also for those that only depend on them."""
+    is_stack = bool(stored.transfer.stack)
+    # For the order of a stack's stop, its tasks count on every node that is not down.
+    live_nodes = {node.id for node in data.nodes if is_stack and node.state != "down"}
+    nodes = {*watched_nodes(stored), *live_nodes}
+    users = [replace(_service_user(data, service, declared, nodes, homes), is_bystander=False) for service in mounting]
+    if is_stack:
+        others = (service for service in data.services if service.name in declared and service not in mounting)
+        users += [_service_user(data, service, declared, live_nodes, homes) for service in others]
+    return users
 
 
 def _service_user(
@@ -344,20 +426,24 @@ def _service_user(
     nodes: Collection[str],
     pins: Mapping[str, str],
 ) -> User:
+    """Judge a service from its tasks on these `nodes`, and from its workload if it has one.
+
+    `pins` has the ID of each volume's node.
+    """
     tasks = data.tasks_of(service)
-    own = declared.get(service.name)
-    left = [task for task in unended(service, tasks) if task.node_id in nodes or not task.node_id]
+    workload = declared.get(service.name)
+    unended_tasks = [task for task in unended(service, tasks) if task.node_id in nodes or not task.node_id]
     homes = {pins[volume] for volume in local_volumes(service.spec, written=True) if volume in pins}
     is_up = any(task.runs and (not homes or task.node_id in homes) for task in tasks)
-    is_job = RUN_LABEL in service.labels or (own is not None and own.is_job)
+    is_job = RUN_LABEL in service.labels or (workload is not None and workload.is_job)
     is_managed = is_job or any(service.name == canary_name(name) for name in declared)
-    user = own.user if own else User(service.name, is_managed=is_managed)
+    user = workload.user if workload else User(service.name, is_managed=is_managed)
     return replace(
         user,
-        is_active=bool(left),
+        is_active=bool(unended_tasks),
         is_up=is_up,
         has_given_up=not (is_stopped(service.spec) or needs_stop(service, tasks, has_completed=False)),
         is_starting=any((task.state, task.desired_state) == ("starting", "running") for task in tasks),
         is_wanted=user.is_wanted and not has_completed(service, tasks),
-        is_busy=is_job and any(task.node_id for task in left),
+        is_busy=is_job and any(task.node_id for task in unended_tasks),
     )

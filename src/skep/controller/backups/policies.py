@@ -17,28 +17,39 @@ from skep.store.documents import SpecDocument, spec_of
 
 
 class Policies:
-    """`listeners` are called whenever the policies may have changed."""
+    """Knows which volumes and stacks have a backup policy, by following the changes of specs.
+
+    `listeners` are called whenever the policies may have changed.
+    """
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, pins: Pins) -> None:
         self._catalog = catalog
         self._topology = topology
         self._pins = pins
         self._stacks: set[str] = set()
+        """The names of the stacks that have a policy for the whole stack."""
         self._declaring: dict[Key, SpecDocument] = {}
+        """The workloads that have a volume with a policy of its own."""
         self._found: Mapping[str, CoveredVolume] | None = {}
+        """The result of `all`, or None if it is outdated."""
         self.listeners: list[Callable[[], None]] = []
         catalog.listeners.append(self._spec_changed)
 
     def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
-        """A group can change the cluster of a workload that names none. Any workload can change a set's members."""
+        """Note a changed or deleted spec, and tell the listeners if it may affect a policy."""
         if document and _policies_of(document):
             self._declaring[key] = document
         elif document and policy_of(document):
             self._stacks.add(key.name)
         elif key.kind is Kind.STACK and key.name in self._stacks:
             self._stacks.remove(key.name)
-        elif not (self._declaring.pop(key, None) or self._stacks or (key.kind is Kind.GROUP and self._declaring)):
-            return
+        elif key in self._declaring:
+            del self._declaring[key]
+        else:
+            # Any workload can change the volumes of a stack. A group can change the cluster of one that names none.
+            may_move_volumes = key.kind is Kind.GROUP and bool(self._declaring)
+            if not (self._stacks or may_move_volumes):
+                return
         self._found = None
         for listener in self.listeners:
             listener()
@@ -51,8 +62,10 @@ class Policies:
         documents = [self._declaring[key] for key in sorted(self._declaring)]
         found: dict[str, CoveredVolume] = {}
         for document, place in zip(documents, self._topology.places([*documents, *groups]), strict=False):
+            if not place.cluster:
+                continue
             changed_s = document.history[0].when_s if document.history else math.inf
-            for volume, policy in _policies_of(document).items() if place.cluster else ():
+            for volume, policy in _policies_of(document).items():
                 found.setdefault(
                     full_name(place.cluster, volume),
                     CoveredVolume(place.cluster, volume, policy, changed_s, owner_of(spec_of(document.spec))),
@@ -61,23 +74,25 @@ class Policies:
         return found
 
     async def stacks(self, *, declared: bool = False, only: str = "") -> Mapping[str, CoveredStack]:
-        """By name. Each has its newest policy, and its services as they run, including orphans.
+        """The stacks that have a policy, by name. Each has its newest one, and its services as they run, with orphans.
 
         With `declared`, and before its first workload, it has the services of its newest file.
         `only` selects one stack, even without a policy. It then gets the defaults, and no repository.
         """
-        documents = (
-            [document for document in await self._catalog.list() if not document.fault] if self._stacks or only else []
-        )
+        documents = []
+        if self._stacks or only:
+            documents = [document for document in await self._catalog.list() if not document.fault]
         clusters = {place.key: place.cluster for place in self._topology.places(documents)}
         specs = [spec_of(document.spec) for document in documents if not document.removed]
         found = {}
         for document in documents:
-            is_named = document.key.kind is Kind.STACK and document.key.name == only
+            name = document.key.name
+            is_named = document.key.kind is Kind.STACK and name == only
             policy = policy_of(document) or (StackPolicy("") if is_named else None)
-            if policy and (is_named or not only) and (cluster := clusters.get(document.key)):
-                name = document.key.name
-                here = {s.name: s for s in specs if isinstance(s, WorkloadSpec) and clusters.get(s.key) == cluster}
+            is_selected = is_named or not only
+            if policy and is_selected and (cluster := clusters.get(document.key)):
+                workloads = (spec for spec in specs if isinstance(spec, WorkloadSpec))
+                here = {spec.name: spec for spec in workloads if clusters.get(spec.key) == cluster}
                 if declared or not services_of(name, here.values()):
                     here |= {spec.name: spec for spec in wanted_workloads(document.spec, cluster).values()}
                 data = members_of(name, policy, [*here.values()], await self._pins.stored(cluster))

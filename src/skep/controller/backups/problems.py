@@ -37,9 +37,10 @@ PAUSE_S = 0.5
 
 
 class BackupProblems:
-    """A leader task that calls no engine. `publish` replaces the problems of a source in the overview.
+    """A leader task that derives the problems of backups from the store, and publishes them. It calls no engine.
 
-    `excuses` says whether maintenance explains a backup that has been overdue since this wall time.
+    publish: replaces the problems of a source in the overview.
+    excuses: says whether maintenance explains a backup that has been overdue since this wall time.
     """
 
     def __init__(
@@ -86,10 +87,11 @@ class BackupProblems:
         return self._clock.wall_s() + CLOCK_CHECK_S if is_timed else math.inf
 
     async def _update(self) -> bool:
+        """Publish all problems. Returns whether time alone can change them."""
         covered = await self._policies.all()
-        starts = {name: await self._since_s(one) for name, one in covered.items() if one.policy.schedule}
-        records = {name: self._records.of(one.cluster, one.volume) for name, one in covered.items()}
-        records |= {full_name(one.cluster, one.volume): one for one in self._records.all()}
+        starts = {name: await self._since_s(volume) for name, volume in covered.items() if volume.policy.schedule}
+        records = {name: self._records.of(volume.cluster, volume.volume) for name, volume in covered.items()}
+        records |= {full_name(record.cluster, record.volume): record for record in self._records.all()}
         now_s = self._clock.wall_s()
         problems = []
         for name, record in sorted(records.items()):
@@ -98,11 +100,14 @@ class BackupProblems:
         stacks = await self._policies.stacks()
         for name in sorted({*stacks, *(record.stack for record in self._stacks.all())}):
             problems += await self._of_stack(name, stacks.get(name))
-        problems = [p for p in problems if not (p.reason in OVERDUE.values() and self._excuses(p.since_s))]
+        problems = [problem for problem in problems if not self._is_excused(problem)]
         for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
             problems += self._of_repository(upkeep, await self._policies.using(upkeep.name), now_s)
         self._publish("backups", problems)
         return bool(starts or stacks or problems)
+
+    def _is_excused(self, problem: ProblemView) -> bool:
+        return problem.reason in OVERDUE.values() and self._excuses(problem.since_s)
 
     async def _of_stack(self, name: str, covered: CoveredStack | None) -> list[ProblemView]:
         declared = schedules_of(covered, self._stacks.of(name)) if covered else {}
@@ -113,7 +118,7 @@ class BackupProblems:
         return stack_problems(self._stacks.of(name), covered, starts, self._clock.wall_s())
 
     def _of_repository(self, record: UpkeepRecord, own: Sequence[Covered], now_s: float) -> Iterator[ProblemView]:
-        """Without a policy it gets no upkeep, which alone could end the problems of its checks."""
+        """The problems of a repository. `own` are the volumes and stacks whose policy names it."""
         volumes = (user for user in own if isinstance(user, CoveredVolume))
         backups = (self._records.of(volume.cluster, volume.volume).lost_backup for volume in volumes)
         lost = [backup.volume for backup in backups if backup and backup.repository == record.name]
@@ -121,14 +126,16 @@ class BackupProblems:
         stacks = [backup.stack for backup in sets if backup and backup.repository == record.name]
         yield from loss_problems(record, lost, now_s, stacks)
         yield from hold_problems(record, own)
-        yield from repository_problems(record) if own else ()
+        if own:  # without a policy it gets no upkeep, which alone could end these problems
+            yield from repository_problems(record)
 
     async def _since_s(self, covered: CoveredVolume) -> float:
+        """The wall time from which the volume's schedule counts."""
         declared = ScheduleStart("", covered.policy.schedule, covered.policy.timezone, covered.changed_s)
         return (await self._start_of(BACKUP_SCHEDULES_PATH + covered.name, declared)).since_s
 
     async def _start_of(self, path: str, declared: ScheduleStart) -> ScheduleStart:
-        """The start of a schedule. The scheduler may not have stored that yet."""
+        """The stored start of a schedule, or else the `declared` one: the scheduler may not have stored it yet."""
         if stored := await self._store.get(path):
             with suppress(RefusedError):
                 start = decode(ScheduleStart, stored.value)

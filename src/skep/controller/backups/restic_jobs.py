@@ -1,4 +1,8 @@
-"""Creates, observes, stops and removes the job of a restic order. Every step can be repeated, also after a crash."""
+"""Creates, observes, stops and removes the job of a restic order. Every step can be repeated, also after a crash.
+
+A job is a service in a Swarm, and a container on a plain Engine. A *stored* job belongs to a transfer, whose driver
+takes it through these steps. A *passing* job, such as a listing or a prune, is in no document: `run` sees it through.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -40,42 +44,46 @@ from skep.model.restic import (
 from skep.model.runs import Job, JobPart, RunState
 from skep.planner.backups import restic_output
 from skep.planner.backups.policy_checks import access_fault
-from skep.planner.backups.restic_requests import Helper, container_body, read_volume, service_body
+from skep.planner.backups.restic_requests import JobInputs, container_body, read_volume, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Engine
 
 PROBE_S = 45.0
-"""Time for a job that a request waits for: the list of snapshots, or the size of a volume."""
+"""The time limit of a job that a request waits for: the list of snapshots, or the size of a volume."""
 
 PROGRESS_S = 1.0
 """The least time between two reads of a running job's log."""
 
+# A passing job is observed after a tenth of its age, within these limits.
 POLL_MIN_S = 0.05
 POLL_MAX_S = 2.0
 
 CLEANUP_S = 30.0
 """How long `run` waits for a job to stop, so that restic can give its lock back."""
 
+# The values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left.
 _STORED = "stored"
 _PASSING = "passing"
-"""Values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left."""
 
 DISK = "-disk"
-"""Ends the name of a measurement's second job."""
+"""The suffix of the name of a measurement's second job, which measures the disk if the volume is missing."""
 
 _RETRIED = (UnavailableError, NotReadyError)
 
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """A Swarm, or the plain Engine `source`."""
+    """Where a job runs: a Swarm, or the plain Engine `source`. `origin` is the ID of either."""
 
     origin: str
     source: str = ""
 
 
 class ResticJobs:
-    """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
+    """Runs restic's jobs in any cluster. `listeners` are told the outcome of each.
+
+    UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step.
+    """
 
     def __init__(
         self,
@@ -93,12 +101,17 @@ class ResticJobs:
         self.pause = pause
         self._rng = rng
         self._progress: dict[str, tuple[float, JobState]] = {}
+        """By job, the monotonic time at which its log was last read, and the state that this gave."""
         self._swept: set[tuple[str, str]] = set()
+        """The clusters and plain Engines that are known to have no leftover passing job."""
         self._passing: dict[str, Order] = {}
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
     async def create(self, order: Order) -> None:
-        """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
+        """Create the job, unless it exists. Raises RejectedError if it cannot start.
+
+        On a plain Engine this may have to pull the image.
+        """
         if self.pause.is_on and not isinstance(order.action, ReadOnly):
             raise RejectedError(self.pause.refusal())
         actions = (passing.action for passing in self._passing.values())
@@ -109,19 +122,24 @@ class ResticJobs:
         for name, driver in self._drivers(order, place).items():
             own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)
             labels = {**self._jobs.labels(name), **own}
-            helper = Helper(order, self._repository(order), self._image.name, place.origin, labels, name == order.name)
-            job = await (self._on_engine(helper, place.source) if place.source else self._on_swarm(helper, name))
+            has_volume = name == order.name  # the second job of a measurement mounts none
+            inputs = JobInputs(order, self._repository(order), self._image.name, place.origin, labels, has_volume)
+            if place.source:
+                job = await self._on_engine(inputs, place.source)
+            else:
+                job = await self._on_swarm(inputs, name)
             await driver.prepare(job)
             await driver.create(job)
 
     async def observe(self, order: Order) -> JobState | None:
-        """None if the job does not exist. A job that has an outcome and `may_run` must still be stopped."""
+        """The job's state, or None if it does not exist. One with an outcome that `may_run` must still be stopped."""
         place = await self._place(order)
         state = None
         for driver in self._drivers(order, place).values():
             parts = await driver.observe()
             state = None if parts is None else await self._state(order, place, driver, parts)
-            if not (state and isinstance(state.outcome, JobFailure) and state.outcome.cause is Cause.NO_VOLUME):
+            # The second job of a measurement counts only if the first has found no volume.
+            if not (state and _has_failed_with(state, Cause.NO_VOLUME)):
                 break
         return state
 
@@ -137,11 +155,11 @@ class ResticJobs:
                 await listener(repository, order, state)
 
     async def stop(self, order: Order) -> bool:
-        """Whether the job has certainly ended for good. It may write on as long as its node is down."""
+        """Stop the job. Returns whether it has certainly ended for good: it may write on while its node is down."""
         return all([await driver.end() for driver in self._drivers(order, await self._place(order)).values()])
 
     async def remove(self, order: Order) -> None:
-        """Afterwards nothing tells whether it still runs, so stop it first if it `may_run`."""
+        """Remove the job. Afterwards nothing tells whether it still runs, so stop it first if it `may_run`."""
         for driver in self._drivers(order, await self._place(order)).values():
             await driver.remove()
         self._progress.pop(order.name, None)
@@ -155,7 +173,7 @@ class ResticJobs:
     # --- Jobs without stored state
 
     async def run(self, order: Order, limit_s: float) -> Outcome:
-        """Take a job from its start to its removal. Every trouble is a Failure, at the latest after `limit_s`.
+        """Take a job from its start to its removal. Any trouble gives a JobFailure, at the latest after `limit_s`.
 
         If the call is cancelled, the job goes on, and a call with the same order takes it over.
         """
@@ -164,25 +182,20 @@ class ResticJobs:
             state = await self._follow(order, limit_s)
             with suppress(*_RETRIED, RejectedError, TimeoutError):
                 async with asyncio.timeout(CLEANUP_S):
-                    while state.may_run and not _is_lost(state) and not await self.stop(order):
+                    while state.may_run and not _has_failed_with(state, Cause.NODE_DOWN) and not await self.stop(order):
                         await self._clock.sleep(POLL_MAX_S / 4)
             await self.remove(order)
         except (*_RETRIED, RejectedError):
-            self._swept.clear()
+            self._swept.clear()  # the job may be left over, so the next one looks for it
         except asyncio.CancelledError:
             self._swept.clear()
             raise
         finally:
             self._passing.pop(order.name, None)
-        if state.outcome:
-            return state.outcome
-        cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
-        detail = f": {state.detail}" if state.detail else ""
-        return JobFailure(
-            cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}"
-        )
+        return state.outcome or _timeout_failure(state, limit_s)
 
     async def measure(self, cluster: str, node: str, volume: str) -> Space | JobFailure:
+        """Measure a volume on a node, and the free space of its disk."""
         outcome = await self._look(cluster, node, "", Measure(volume), PROBE_S)
         assert isinstance(outcome, Space | JobFailure)
         return outcome
@@ -190,6 +203,7 @@ class ResticJobs:
     async def listing(
         self, cluster: str, node: str, repository: str, action: ListSnapshots | ListSets, limit_s: float = PROBE_S
     ) -> Listing | JobFailure:
+        """List a repository's snapshots, with a job on this node, or on any if `node` is empty."""
         outcome = await self._look(cluster, node, repository, action, limit_s)
         assert isinstance(outcome, Listing | JobFailure)
         return outcome
@@ -202,6 +216,7 @@ class ResticJobs:
         return any(order.repository == repository and order.action == Prune() for order in self._passing.values())
 
     async def _follow(self, order: Order, limit_s: float) -> JobState:
+        """Create a passing job, observe it until it has an outcome or `limit_s` is over, and return its state."""
         state = JobState()
         exists = False
         since_s = self._clock.monotonic_s()
@@ -216,7 +231,8 @@ class ResticJobs:
                             exists = True
                         gone = JobFailure(Cause.INTERRUPTED, f"job {order.name} was removed")
                         state = await self.observe(order) or JobState(gone)
-                        if not order.candidate and used == self._used_by(order):  # its address may have changed
+                        # The outcome says nothing about a repository whose address has changed since the job began.
+                        if not order.candidate and used == self._used_by(order):
                             await self._tell(order, state)
                     except RejectedError as error:
                         state = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
@@ -228,23 +244,31 @@ class ResticJobs:
         return state
 
     async def _sweep(self, order: Order) -> None:
-        """Remove the passing jobs that a crash or a failed removal has left. A killed one would leave its lock."""
+        """Remove the passing jobs that a crash or a failed removal has left in the order's place.
+
+        One that still runs is left for a later sweep, because a killed one would leave its lock.
+        """
         cluster = order.cluster
         source = (await self._place(order)).source
         if (cluster, source) in self._swept:
             return
         labels = {HELPER_LABEL: _PASSING, CONTROLLER_LABEL: self._jobs.controller}
         if source:
-            names = [one.name for one in await self._jobs.static.engine(cluster, source).containers(labels)]
+            containers = await self._jobs.static.engine(cluster, source).containers(labels)
+            names = [container.name for container in containers]
         else:
             async with self._jobs.manager(cluster) as manager:
-                names = [one.name for one in await manager.services({"label": [*map("=".join, labels.items())]})]
+                services = await manager.services({"label": [*map("=".join, labels.items())]})
+                names = [service.name for service in services]
         is_clean = True
         for name in names:
             driver = self._jobs.named(cluster, name, source)
-            if any(part.may_run for part in await driver.observe() or ()):
-                is_clean = is_clean and name.removesuffix(DISK) in self._passing
-            elif name.removesuffix(DISK) not in self._passing:
+            may_run = any(part.may_run for part in await driver.observe() or ())
+            if name.removesuffix(DISK) in self._passing:  # a call of `run` is following it
+                continue
+            if may_run:
+                is_clean = False
+            else:
                 await driver.remove()
         if is_clean:
             self._swept.add((cluster, source))
@@ -268,13 +292,17 @@ class ResticJobs:
         return _Place(state.id)
 
     def _drivers(self, order: Order, place: _Place) -> dict[str, JobDriver]:
-        """A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk."""
+        """The drivers of an order's jobs, by name. There is one, except for a measurement in a Swarm.
+
+        A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk.
+        """
         more = [order.name + DISK] if isinstance(order.action, Measure) and not place.source else []
         return {name: self._jobs.named(order.cluster, name, place.source) for name in (order.name, *more)}
 
     # --- Requests
 
     def _repository(self, order: Order) -> Repository | None:
+        """The repository for a new job, or None if its action needs none. Raises RejectedError if it is unknown."""
         if isinstance(order.action, Measure | CopyVolume):
             return None
         if order.repository not in self.repositories:
@@ -285,32 +313,33 @@ class ResticJobs:
     def _used_by(self, order: Order) -> Repository | None:
         return order.candidate or self.repositories.get(order.repository)
 
-    async def _on_engine(self, helper: Helper, source: str) -> Job:
-        order = helper.order
-        repository = helper.repository
+    async def _on_engine(self, inputs: JobInputs, source: str) -> Job:
+        order = inputs.order
+        repository = inputs.repository
         if repository and not repository.files:
             raise RejectedError(f"a plain Engine has no secrets: add `files` to [repositories.{repository.name}]")
         if read := read_volume(order.action):
             volumes = await self._jobs.static.engine(order.cluster, source).volumes({})
-            helper = replace(helper, has_volume=any(volume.name == read[0] for volume in volumes))
-        return Job(order.cluster, container_body(helper), (source,))
+            inputs = replace(inputs, has_volume=any(volume.name == read[0] for volume in volumes))
+        return Job(order.cluster, container_body(inputs), (source,))
 
-    async def _on_swarm(self, helper: Helper, name: str) -> Job:
-        cluster = helper.order.cluster
-        repository = helper.repository
+    async def _on_swarm(self, inputs: JobInputs, name: str) -> Job:
+        cluster = inputs.order.cluster
+        repository = inputs.repository
         async with self._jobs.manager(cluster) as manager:
             secrets, networks = await access_of(manager, repository) if repository else ({}, {})
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
                 raise RejectedError(fault)
             network = networks[repository.network] if repository and repository.network else ""
-            action = helper.order.action
+            action = inputs.order.action
             is_urgent = action.read_all if isinstance(action, Backup | Restore) else isinstance(action, CopyVolume)
-            helper = replace(helper, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
-        return Job(cluster, service_body(helper, name, secrets, network))
+            inputs = replace(inputs, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
+        return Job(cluster, service_body(inputs, name, secrets, network))
 
     # --- Observations
 
     async def _state(self, order: Order, place: _Place, driver: JobDriver, parts: Sequence[JobPart]) -> JobState:
+        """Work out a job's state from its task or container, and from its log."""
         if not parts:
             return JobState()
         part = parts[0]
@@ -323,9 +352,11 @@ class ResticJobs:
         has_succeeded = part.end.state is RunState.SUCCEEDED
         action = order.action
         log: Sequence[LogLine] = ()
-        if restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None:
-            if part.task and (part.node is None or part.node.state == "down"):
-                return JobState(JobFailure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
+        needs_log = restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None
+        if needs_log:
+            if part.task and (part.node is None or part.node.state == "down"):  # only its node has the log
+                failure = JobFailure(Cause.NODE_DOWN, f"node {part.node_name} is down")
+                return JobState(failure, may_run=False, has_started=True)
             with suppress(NotFoundError, RejectedError):
                 log = await driver.output(part, restic_output.lines_needed(action, part.end))
         if has_succeeded or restic_output.lacks_only_deleted_files(action, part.end, log):
@@ -338,6 +369,7 @@ class ResticJobs:
         return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s, sets=sets)
 
     async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
+        """The progress of a running job. Its log is read at most once in PROGRESS_S."""
         now_s = self._clock.monotonic_s()
         read_s, state = self._progress.setdefault(order.name, (now_s, JobState(has_started=True)))
         if now_s - read_s >= PROGRESS_S:
@@ -354,7 +386,7 @@ async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[st
 
 
 def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
-    """By these, `marks.py` knows a job that the store has lost."""
+    """The labels of a stored job. By these, `marks.py` knows a job that the store has lost."""
     if order.owner:
         return {HELPER_LABEL: _STORED, OWNER_LABEL: order.owner}
     writes = isinstance(order.action, Restore | CopyVolume)
@@ -362,15 +394,25 @@ def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
     return {HELPER_LABEL: _STORED, VOLUME_LABEL: order.lane, **target}
 
 
-def _is_lost(state: JobState) -> bool:
-    return isinstance(state.outcome, JobFailure) and state.outcome.cause is Cause.NODE_DOWN
+def _has_failed_with(state: JobState, cause: Cause) -> bool:
+    return isinstance(state.outcome, JobFailure) and state.outcome.cause is cause
+
+
+def _timeout_failure(state: JobState, limit_s: float) -> JobFailure:
+    """The outcome of a job that was still in this state at its time limit."""
+    detail = f": {state.detail}" if state.detail else ""
+    if not state.has_started:
+        return JobFailure(Cause.NOT_STARTED, f"restic did not start within {limit_s:g} s{detail}")
+    cause = Cause.UNREACHABLE if state.detail else Cause.OTHER
+    return JobFailure(cause, f"restic did not end within {limit_s:g} s{detail}")
 
 
 def _engine_of(order: Order, engines: Sequence[EngineState]) -> EngineState:
-    named = [one for one in engines if order.node in ("", one.source)]
+    """The plain Engine that the order names, or else the first one that responds."""
+    named = [engine for engine in engines if order.node in ("", engine.source)]
     if not named:
         raise RejectedError(f"cluster {order.cluster} has no engine {order.node}")
-    engine = next((one for one in named if one.answers), named[0])
+    engine = next((engine for engine in named if engine.answers), named[0])
     if not engine.id:
         raise NotReadyError(f"engine {engine.source} has not responded yet")
     return engine

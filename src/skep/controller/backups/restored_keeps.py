@@ -1,4 +1,7 @@
-"""Holds back each `keep` of a restored store until a user deploys it again. It may be smaller than the present one."""
+"""Holds back the retention of backups after a restore of skep's store, until a user deploys each `keep` rule again.
+
+The restored rule may be smaller than the one that was in force, and would then delete backups that the user wants.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -24,7 +27,10 @@ from skep.store.documents import spec_of
 
 @dataclass(frozen=True, slots=True)
 class RestoredKeeps:
-    """It goes by the specs alone, since the settings may get their clusters and repositories back only later."""
+    """Begins and ends the holds on retention, which are stored with each repository's upkeep.
+
+    It goes by the specs alone, since the settings may get their clusters and repositories back only later.
+    """
 
     documents: Documents[UpkeepRecord]
     catalog: SpecCatalog
@@ -34,15 +40,19 @@ class RestoredKeeps:
     clock: Clock
 
     async def hold(self) -> None:
-        """Call this once for a restored store. An unreadable record stops its retention anyway."""
+        """Hold every `keep` in the store. Call this once for a restored store."""
         stored = [*await self.catalog.list(Kind.STACK), *await self.catalog.list(Kind.WORKLOAD)]
         for name, keeps in _keeps_of([spec_of(document.spec) for document in stored if not document.fault]).items():
-            with suppress(RefusedError):
+            with suppress(RefusedError):  # an unreadable record stops its retention anyway
                 new = UpkeepRecord(name, self.clock.wall_s())
                 await self.documents.update(name, new, partial(upkeep.restored, keeps=keeps, now_s=new.checked_s))
 
     async def note(self, repository: Repository, order: Order, state: JobState) -> None:
-        """A store that was restored without skep has no marker. The next backup reveals it, before its retention."""
+        """Hold every `keep` if a job has found backups that are newer than the store.
+
+        A store that was restored without skep has no marker. The next backup reveals it in this way, before its
+        retention.
+        """
         if (record := self.documents.known.get(repository.name)) and await self._has_gone_back(record, order, state):
             await self.hold()
 
@@ -65,14 +75,14 @@ class RestoredKeeps:
         return any(keep in record.restored_keeps for record in held for keep in _keeps_of([spec]).get(record.name, ()))
 
     async def confirm(self, specs: Sequence[Spec]) -> None:
-        """Call this with the specs that a user has applied, even if they are unchanged."""
+        """End the holds on the rules in these specs. Call this with all that a user has applied, even if unchanged."""
         for record in [record for record in self.documents.known.values() if record.restored_keeps]:
             keeps = _keeps_of(specs).get(record.name, [])
             await self.documents.update(record.name, record, partial(upkeep.confirmed, keeps=keeps))
 
 
 def _keeps_of(specs: Sequence[Spec]) -> dict[str, list[DeclaredKeep]]:
-    """By repository."""
+    """The `keep` rules of these workloads and stacks, by repository."""
     workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
     workloads += (workload for spec in specs if isinstance(spec, StackSpec) for workload in workloads_of(spec, ""))
     found: dict[str, list[DeclaredKeep]] = {}

@@ -1,4 +1,7 @@
-"""Looks for the backups of a new volume before its first use. `planner/volumes/first_use.py` decides."""
+"""Looks for the backups of a new volume before its first use. `planner/volumes/first_use.py` decides.
+
+After the loss of a Swarm, its services would otherwise start on empty volumes although their data is in a repository.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -25,11 +28,14 @@ from skep.planner.volumes.first_use import (
 from skep.system.logs import log
 
 SEARCH_S = 120.0
-"""A new node must first pull restic's image. A repository that refuses connections fails much sooner."""
+"""The time limit of a search, for which a new node must pull restic's image. A refused connection fails much sooner."""
 
 
 class BackupSearches:
-    """A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither."""
+    """Lists the snapshots of new volumes.
+
+    A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither.
+    """
 
     def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor) -> None:
         self._places = places
@@ -38,6 +44,7 @@ class BackupSearches:
         self._tasks = KeyedTasks(supervisor, "searches for backups", self._step)
 
     def start(self, new: NewVolume) -> None:
+        """Begin a search in the background, unless the volume has one running."""
         self._tasks.start(full_name(new.cluster, new.volume), new)
 
     async def _step(self, new: NewVolume) -> None:
@@ -58,14 +65,19 @@ class BackupSearches:
         return search_of(new, outcome)
 
     async def note(self, _: Repository, order: Order, state: JobState) -> None:
-        """A stack's backup ends the warnings of failed searches, though its volumes may have had no transfer."""
-        for part in state.outcome.parts if isinstance(state.outcome, BackupSet) else ():
+        """End the warnings of failed searches after a stack's backup. Its volumes may have had no transfer."""
+        if not isinstance(state.outcome, BackupSet):
+            return
+        for part in state.outcome.parts:
             if unread_warning(self._records.document(order.cluster, part.volume)):
                 await self._records.change(order.cluster, part.volume, without_error)
                 self._places.clusters.announce(order.cluster)
 
     async def before_pin(self, cluster: str, volumes: Sequence[str], node: Node) -> tuple[list[str], list[str]]:
-        """The losses and notes of a user's pin of these new volumes. Before the deploy, any repository may be meant."""
+        """Search for backups of new volumes that a user is about to pin. Returns the losses and the notes for the plan.
+
+        A volume that no workload declares yet has no policy, so it is looked for in every repository.
+        """
         specs = await self._places.specs(cluster)
         origin = (await self._places.clusters.state(cluster)).id
         policies = await self._places.pins.policies(cluster, specs)

@@ -1,4 +1,4 @@
-"""Lists a stack's sets, and forgets those that `planner/sets/retention.py` gives up."""
+"""Removes the old backups of a stack: lists its sets, and forgets those that `planner/sets/retention.py` gives up."""
 
 from dataclasses import dataclass, replace
 from random import Random
@@ -18,12 +18,12 @@ from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
 FORGET_MAX = 1000
-"""Snapshots in one job, whose IDs must fit into a service's spec. More take further jobs."""
+"""The most snapshots that one job forgets, since their IDs must fit into a service's spec. More take further jobs."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetRetention:
-    """It stores nothing, and can be repeated."""
+    """Runs the retention of a stack's backups, which are called sets. It stores nothing, and can be repeated."""
 
     catalog: SpecCatalog
     records: StackTransferRecords
@@ -33,7 +33,7 @@ class SetRetention:
     rng: Random
 
     async def run(self, covered: CoveredStack, order: Order, limit_s: float) -> Outcome:
-        """`order` lists the sets."""
+        """Forget the stack's surplus snapshots. `order` lists its sets, and `limit_s` applies to each job."""
         while True:
             before = self.records.of(covered.name)
             listing = await self.jobs.run(self._renamed(order), limit_s)
@@ -42,30 +42,35 @@ class SetRetention:
             if listing.unread:  # if one is a seal, its parts look abandoned
                 return JobFailure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
             rules = await self._rules(covered, before)
-            if not (ids := surplus(listing, rules, self.clock.wall_s()) if rules else []):
+            ids = surplus(listing, rules, self.clock.wall_s()) if rules else []
+            if not ids:
                 return Done()
             outcome = await self.jobs.run(replace(self._renamed(order), action=Forget((*ids[:FORGET_MAX],))), limit_s)
             if isinstance(outcome, JobFailure) or len(ids) <= FORGET_MAX:
                 return outcome
 
     def _renamed(self, order: Order) -> Order:
-        """A new leader must not take over an old listing, in which a set that is sealed by now has no seal."""
+        """Give the order a fresh name, so that a new leader does not take over an old listing.
+
+        In that, a set that is sealed by now would have no seal, and its parts would look abandoned.
+        """
         return replace(order, name=f"{order.name}-{self.rng.getrandbits(32):08x}")
 
     async def _rules(self, covered: CoveredStack, before: StackTransferRecord) -> Retention | None:
-        """None if the policy has changed meanwhile. A `keep` that came with a release waits for the next backup."""
+        """The rules for what stays, or None if the policy has changed meanwhile. `before` precedes the listing."""
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
         if document is None or policy_of(document) != covered.policy:
             return None
         record = self.records.of(covered.name)
         keep = covered.policy.keep
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:
-            keep = None
-        read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.items}
-        spared = needed_sets(before, record, covered.policy) | spared_sets(document) | read
+            keep = None  # a `keep` that came with a release waits for the next backup
+        in_use = {item.snapshot for stored in self.transfers.unfinished() for item in stored.items}
+        spared = needed_sets(before, record, covered.policy) | spared_sets(document) | in_use
         return Retention(covered.cluster, covered.name, keep, spared, record.transfers)
 
 
 def _previous_keep(document: SpecDocument) -> Keep | None:
+    """The stack's `keep` in the revision before the present one, if it had any."""
     policies = (stack_of(revision.spec).contents.backup for revision in readable(document.history[1:2]))
     return next((policy.keep for policy in policies if policy), None)

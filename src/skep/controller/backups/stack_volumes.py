@@ -28,7 +28,10 @@ from skep.ports import Clock
 
 
 class StackVolumes:
-    """The transfer is stored with its first volume, and found by its cluster, stack and ID."""
+    """Plans, starts, finds and cancels the transfer of a stack's volumes.
+
+    That transfer is stored with its first volume, and found by its cluster, stack and ID.
+    """
 
     def __init__(self, places: Places, jobs: ResticJobs, clock: Clock) -> None:
         self._places = places
@@ -54,60 +57,74 @@ class StackVolumes:
             refusals.append(fault)
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, of_mounts = await self._places.stops.plan(stored, observed)
+        stored, mount_notes = await self._places.stops.plan(stored, observed)
         if request.kind is TransferKind.BACKUP:
             notes += await self._estimate(stored, len(stopped_services(stored, observed)))
-            return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*notes, *of_mounts]), request.items, {})
+            return StackVolumesPlan(
+                stack_volumes.plan_view(stored, observed, [*notes, *mount_notes]), request.items, {}
+            )
+        # Each volume that may exist is measured. A node without any measures a new one, to learn its free space.
         present = [item for item in stored.items if not item.is_new]
-        of_disks = {item.target_id: item for item in (*stored.items, *present)}.values()
-        spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *of_disks))])
+        one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
+        spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *one_per_node))])
         stored, free, notes = stack_volumes.with_space(stored, spaces)
-        return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*of_mounts, *notes]), stored.items, free)
+        return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*mount_notes, *notes]), stored.items, free)
 
     async def _routed(self, request: StackVolumesRequest) -> tuple[StackVolumesRequest, list[str]]:
+        """Give the request's items their nodes. Also returns a note on each volume that a backup leaves out."""
         cluster = request.cluster
         volumes = [item.volume for item in request.items]
         await self._places.marks.recall(cluster)
         survey, named = await self._places.survey(cluster, request.node)
         looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
-        seen = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
-        request = replace(request, cargo=stack_volumes.with_homes(request.items, survey))
+        presence = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
+        request = request.with_items(stack_volumes.with_homes(request.items, survey))
         unused = []
         if request.kind is TransferKind.RESTORE:
-            cargo, refusals = stack_volumes.with_targets(request, survey, named, seen)
+            items, refusals = stack_volumes.with_targets(request, survey, named, presence)
         else:
-            unused = [v for v in volumes if stack_volumes.is_unused(survey, self.records.document(cluster, v), seen[v])]
-            cargo = tuple(item for item in request.items if item.volume not in unused)
-            refusals = [why for item in cargo for why in plans.source_refusals(survey, item.volume, request.stack)]
-        if refusals or not cargo:
+            unused = [
+                volume
+                for volume in volumes
+                if stack_volumes.is_unused(survey, self.records.document(cluster, volume), presence[volume])
+            ]
+            items = tuple(item for item in request.items if item.volume not in unused)
+            refusals = [why for item in items for why in plans.source_refusals(survey, item.volume, request.stack)]
+        if refusals or not items:
             raise RefusedError("\n".join(refusals) or f"no volume of stack {request.stack} has data yet")
-        return replace(request, cargo=cargo), [f"volume {name} is left out: no service has used it" for name in unused]
+        return request.with_items(items), [f"volume {name} is left out: no service has used it" for name in unused]
 
     def _records_of(self, request: StackVolumesRequest) -> dict[str, TransferRecord]:
         return {item.volume: self.records.of(request.cluster, item.volume) for item in request.items}
 
     async def _estimate(self, stored: StoredTransfer, services: int) -> list[str]:
+        """The notes on how long a backup stops so many services. Without an earlier one to go by, this measures."""
         if not services:
             return []
         cluster = stored.transfer.cluster
-        if not (last_s := stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))):
+        last_s = stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))
+        if not last_s:
             spaces = await self._measure(cluster, [item for item in stored.items if not item.is_running])
             sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
-            cargo = tuple(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items)
-            stored = replace(stored, cargo=cargo)
+            stored = stored.with_items(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items)
         return [*stack_volumes.stop_notes(stored.items, stored.stop_s, services, last_s)]
 
-    async def _measure(self, cluster: str, cargo: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
+    async def _measure(self, cluster: str, items: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
+        """Measure each volume on its target, or in a backup on its present node."""
+
         async def measure(item: TransferItem) -> tuple[str, Space | JobFailure]:
             return item.volume, await self._jobs.measure(cluster, item.target_id or item.home_id, item.volume)
 
-        return dict(await asyncio.gather(*map(measure, cargo)))
+        return dict(await asyncio.gather(*map(measure, items)))
 
     # --- Reservations
 
     @asynccontextmanager
     async def reserving(self, reservation: Reservation) -> AsyncIterator[None]:
-        """Store the reservation's owner in here, where nothing else can take its volumes. RefusedError if any has."""
+        """Keep everything else from taking the reservation's volumes, while the caller stores its owner in this block.
+
+        Raises RefusedError if they are taken already.
+        """
         async with self._places.pins.lock(reservation.cluster):
             self._require_idle(reservation.cluster, reservation.volumes, reservation.stack)
             yield
@@ -119,7 +136,9 @@ class StackVolumes:
     # --- The transfer
 
     async def start(self, request: StackVolumesRequest) -> StoredTransfer:
-        """Store the transfer of the planned cargo, unless its ID has one. Its steps notice what has changed since."""
+        """Store the transfer of the planned items, unless its ID has one. Its steps notice what has changed since the
+        plan.
+        """
         await self._places.marks.recall(request.cluster)
         async with self._places.pins.lock(request.cluster):
             if known := self.find(request.cluster, request.stack, request.id):
@@ -134,7 +153,7 @@ class StackVolumes:
         return stored
 
     def find(self, cluster: str, stack: str, id: str) -> StoredTransfer | None:
-        """The transfer with its progress. Trust its `may_load` only after `Marks.recall`."""
+        """The transfer with its progress, if it is kept. Trust its `may_load` only after `Marks.recall`."""
         own_id = stack_volumes.transfer_id(stack, id)
         return next((stored for stored in self.records.of_stack(cluster, stack) if stored.transfer.id == own_id), None)
 

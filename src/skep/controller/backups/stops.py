@@ -12,13 +12,19 @@ from skep.planner.backups.steps import StopCheck
 
 @dataclass(frozen=True, slots=True)
 class Stops:
-    """`save_logs` takes the names of workloads."""
+    """Keeps a transfer's stop from deleting files in anonymous volumes, and saves the services' logs before it.
+
+    `save_logs` takes the names of workloads.
+    """
 
     mounts: RealMounts
     save_logs: Callable[[Iterable[str]], Awaitable[None]]
 
     async def plan(self, stored: StoredTransfer, observed: TransferObservation) -> tuple[StoredTransfer, list[str]]:
-        """Returns the notes of the plan too. Raises RefusedError if the stop would delete data."""
+        """Look at the services' real mounts for a plan. Returns the transfer with its warning, and the plan's notes.
+
+        Raises RefusedError if the stop would delete data. Without a stop, the snapshot only lacks such files.
+        """
         transfer = stored.transfer
         report = await self.mounts.for_request(transfer.cluster, _services(stored, observed))
         if TransferStep.STOP not in stored.steps:
@@ -30,7 +36,10 @@ class Stops:
         return stored, report.notes
 
     async def prepare(self, stored: StoredTransfer, observed: TransferObservation) -> StopCheck:
-        """Look again, since the plan may be hours old. Unlike a request, this waits for a checkup that is running."""
+        """Look at the mounts right before the stop, since the plan may be hours old. If all is well, save the logs.
+
+        Unlike a request, this waits for a checkup that is running.
+        """
         services = _services(stored, observed)
         report = await self.mounts.look(stored.transfer.cluster, services)
         if not report.refusals:
@@ -39,5 +48,5 @@ class Stops:
 
 
 def _services(stored: StoredTransfer, observed: TransferObservation) -> list[str]:
-    """A transfer waits for the end of a job."""
+    """The Swarm services whose containers the stop replaces. A running job is not among them: its end is awaited."""
     return [user.name for user in observed.users if stored.on_swarm and user.is_managed and not user.is_busy]

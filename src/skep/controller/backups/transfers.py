@@ -1,7 +1,7 @@
 """Takes the requests for backups, restores and moves. A transfer is stored here, and `driver.py` carries it out."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -42,7 +42,10 @@ _Listings = dict[str, Listing | JobFailure]
 
 
 class Transfers:
-    """An empty `cluster` stands for the one that has the volume."""
+    """Plans, starts, cancels and reads the transfers of single volumes.
+
+    In each method, an empty `cluster` stands for the one that has the volume.
+    """
 
     def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
         self._places = places
@@ -55,6 +58,7 @@ class Transfers:
         self.records.listeners.append(self._note_change)
 
     def _note_change(self, cluster: str, volume: str) -> None:
+        """Wake all calls of `get` that wait for the end of a transfer."""
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -65,9 +69,11 @@ class Transfers:
 
         A restore and a move run short jobs that only read. Without `probe`, a move does not measure the space.
         """
-        return (await self._prepare(request, await self._cluster_for(request), probe=probe))[1]
+        _, plan = await self._prepare(request, await self._cluster_for(request), probe=probe)
+        return plan
 
     async def _cluster_for(self, request: TransferRequest) -> str:
+        """Check the names in a request, and find its cluster."""
         self._observations.require_started()
         for name in filter(None, (request.volume, request.as_name)):
             if not is_local(Mount(type="volume", target="", source=name)):
@@ -81,10 +87,11 @@ class Transfers:
     async def _prepare(
         self, request: TransferRequest, cluster: str, *, probe: bool = True
     ) -> tuple[StoredTransfer, TransferPlanView]:
+        """Build the transfer of a request and its plan, or raise RefusedError. This stores nothing."""
         route = await self._places.route(request, cluster)
         policy = await self._policy(cluster, request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
-        records = {one.volume: self.records.of(cluster, one.volume) for one in route.items}
+        records = {item.volume: self.records.of(cluster, item.volume) for item in route.items}
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
         stored = plans.new_transfer(bare, request, route, policy, records)
         if active := self._rival(stored.transfer):
@@ -97,46 +104,53 @@ class Transfers:
             refusals.append(self._jobs.pause.refusal())
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, of_mounts = await self._places.stops.plan(stored, observed)
+        stored, mount_notes = await self._places.stops.plan(stored, observed)
         stored = plans.with_constraints_first(stored, observed)
         notes: list[str] = []
         if request.kind is TransferKind.RESTORE:
             stored, notes = await self._probe_restore(stored, request, observed)
         elif request.kind is TransferKind.MOVE and probe:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
-            stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
+            sources, targets = await asyncio.gather(*(self._measure(stored, node) for node in nodes))
+            stored, notes = plans.with_space(stored, sources, targets)
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
-        return stored, plans.plan_view(stored, observed, [*of_mounts, *notes])
+        return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])
 
     def _rival(self, new: Transfer) -> Reservation | None:
+        """The transfer or reservation that has any of the new one's volumes already."""
         return self.records.holder(new.cluster, (new.volume, *new.volumes))
 
     async def _probe_restore(
         self, stored: StoredTransfer, request: TransferRequest, observed: TransferObservation
     ) -> tuple[StoredTransfer, list[str]]:
+        """Choose the snapshots of a restore, and measure its target. Also returns the notes for the plan."""
         transfer = stored.transfer
-        listings = (self._listings(transfer, request, one) for one in (transfer.volume, *transfer.volumes[1:]))
+        # With `--as`, the first of `volumes` is the new name, which has no snapshots.
+        volumes = (transfer.volume, *transfer.volumes[1:])
+        listings = (self._listings(transfer, request, volume) for volume in volumes)
         found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
-        unread = [*_unread(request, found)]
-        read = [{name: one for name, one in each.items() if isinstance(one, Listing)} for each in found]
+        unread_notes = [*_unread(request, found)]
+        read = [*map(_readable, found)]
         is_stopped = bool(observed.users) and not any(user.is_wanted for user in observed.users)
-        stored, notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
-        stored, more = plans.with_space(stored, (), spaces)
+        stored, snapshot_notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
+        stored, space_notes = plans.with_space(stored, (), spaces)
         plans.require_whole(stored)
-        if self._jobs.pause.is_on and not request.no_save and any(cargo.must_save for cargo in stored.items):
+        will_save = not request.no_save and any(item.must_save for item in stored.items)
+        if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
-        return stored, [*unread, *notes, *more]
+        return stored, [*unread_notes, *snapshot_notes, *space_notes]
 
     async def _policy(self, cluster: str, volume: str) -> BackupPolicy | None:
         return (await self._places.pins.policies(cluster, await self._places.specs(cluster))).get(volume)
 
     async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
+        """List a volume's snapshots in each repository that may have its last backup."""
         cluster = transfer.cluster
         policy = await self._policy(transfer.cluster, volume)
         more = plans.repositories_with(request, policy, self.records.of(cluster, volume), self._jobs.repositories)
         names = dict.fromkeys((transfer.repository, *more))
-        found = await asyncio.gather(*(self._snapshots(cluster, one, volume, transfer.target_id) for one in names))
+        found = await asyncio.gather(*(self._snapshots(cluster, name, volume, transfer.target_id) for name in names))
         return dict(zip(names, found, strict=True))
 
     async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | JobFailure]:
@@ -144,6 +158,7 @@ class Transfers:
         return await asyncio.gather(*(self._jobs.measure(transfer.cluster, node, name) for name in transfer.volumes))
 
     async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | JobFailure:
+        """List a volume's snapshots in one repository. One that does not exist yet has none."""
         outcome = await self._jobs.listing(cluster, node, repository, restic.ListSnapshots(volume))
         return Listing(()) if isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_REPOSITORY else outcome
 
@@ -175,7 +190,10 @@ class Transfers:
             return await self._record(request, cluster, TransferState.FAILED, "; ".join(str(error).splitlines()))
 
     async def _awaits_restore(self, cluster: str, volume: str) -> bool:
-        """Whether the volume is new, and its service waits for a restore of any of its volumes. That is a problem."""
+        """Whether the volume is new, and its service waits for a restore of any of its volumes.
+
+        That is a problem already, so its backup is skipped instead of failed.
+        """
         pins = await self._places.pins.stored(cluster)
         if volume in pins or cluster in self._places.pins.shared:
             return False
@@ -196,26 +214,30 @@ class Transfers:
         await self.records.change(cluster, volume, rewound)
 
     async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
-        """Store a due time that gets no steps."""
+        """Store a transfer that has ended before its first step, for a due time that is missed, skipped or refused."""
         policy = await self._policy(cluster, request.volume)
         now_s = self._clock.wall_s()
         bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
         ended = replace(bare, state=state, step=TransferStep.DONE, ended_s=now_s)
-        is_failed = state is TransferState.FAILED
-        ended = replace(ended, error=why, failed_step=TransferStep.QUEUED) if is_failed else replace(ended, message=why)
+        if state is TransferState.FAILED:
+            ended = replace(ended, error=why, failed_step=TransferStep.QUEUED)
+        else:
+            ended = replace(ended, message=why)
         return await self._add(request, StoredTransfer(ended))
 
     async def _add(self, request: TransferRequest, stored: StoredTransfer) -> Transfer:
+        """Give a transfer its ID, store it and announce it. A repeated request gets its earlier transfer instead."""
         new = stored.transfer
         results: list[tuple[Transfer, bool]] = []
 
         def added(document: StoredTransfers) -> StoredTransfers:
+            # Planning takes time, so both checks are made again under the store's lock.
             if known := _repeated(request, document):
                 results.append((known, False))
                 return document
             if new.is_active and (active := self._rival(new)):
                 raise RefusedError(plans.busy_refusal(active))
-            id = plans.new_id(request, [one.transfer.id for one in document.transfers], new.created_s)
+            id = plans.new_id(request, [earlier.transfer.id for earlier in document.transfers], new.created_s)
             results.append((replace(new, id=id), True))
             return with_transfer(document, replace(stored, transfer=results[0][0]))
 
@@ -227,7 +249,7 @@ class Transfers:
         return transfer
 
     async def cancel(self, volume: str, who: str, why: str = "", cluster: str = "", id: str = "") -> Transfer:
-        """Have a transfer take its way back. It stays active until that is done."""
+        """Have a transfer undo its work and start its services again. It stays active until that is done."""
         self._observations.require_started()
         transfer = await self.get(volume, id, cluster)
         if not transfer.is_active:
@@ -266,14 +288,14 @@ class Transfers:
         return found
 
     def _find(self, record: TransferRecord, id: str) -> Transfer | None:
-        own = next((one for one in record.transfers if one.id == id), None)
-        return own or next((one for one in self._transfers_of(record) if one.id == id), None)
+        own = next((transfer for transfer in record.transfers if transfer.id == id), None)
+        return own or next((transfer for transfer in self._transfers_of(record) if transfer.id == id), None)
 
     def _transfers_of(self, record: TransferRecord) -> list[Transfer]:
-        """Also those that are stored with another volume, newest first."""
-        others = (each for each in self.records.all() if each.cluster == record.cluster and each != record)
-        joined = [one for each in others for one in each.transfers if record.volume in one.volumes]
-        return sorted(dict.fromkeys((*record.transfers, *joined)), key=lambda one: -one.created_s)
+        """All transfers of a volume, newest first, including those that are stored with another volume."""
+        others = (other for other in self.records.all() if other.cluster == record.cluster and other != record)
+        joined = [transfer for other in others for transfer in other.transfers if record.volume in transfer.volumes]
+        return sorted(dict.fromkeys((*record.transfers, *joined)), key=lambda transfer: -transfer.created_s)
 
     async def history(
         self, volume: str, cluster: str = "", repository: str = "", *, stored: bool = False
@@ -281,51 +303,66 @@ class Transfers:
         """The transfers from the store, and the snapshots from the repository. With `stored`, no job runs."""
         record = await self._record_of(volume, cluster)
         view = VolumeHistoryView(volume, record.cluster, tuple(self._transfers_of(record)))
-        if repository:
+        if repository:  # this only raises the error for an unknown one
             plans.repository_for(
                 TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
             )
         policy = await self._policy(record.cluster, volume)
         view = replace(view, policy=policy_text(policy, self._clock.wall_s()))
-        copied = (one for one in (*view.transfers, record.last_good) if one and _has_snapshots(one))
-        used = {one.repository for one in copied} | ({policy.to} if policy else set())
-        names = (
-            [repository]
-            if repository
-            else sorted(used.intersection(self._jobs.repositories) or self._jobs.repositories)
-        )
+        names = [repository] if repository else self._likely_repositories((*view.transfers, record.last_good), policy)
         known = _known_snapshots(record)
         if stored:
-            return replace(view, snapshots=tuple(one for one in known if one.repository in names))
+            return replace(view, snapshots=tuple(snapshot for snapshot in known if snapshot.repository in names))
         snapshots: list[SnapshotView] = []
         errors = []
-        found = await asyncio.gather(*(self._snapshots(record.cluster, one, volume) for one in names))
+        found = await asyncio.gather(*(self._snapshots(record.cluster, name, volume) for name in names))
         for name, listing in zip(names, found, strict=True):
             if isinstance(listing, JobFailure):
                 errors.append(f"cannot read repository {name}: {listing.message}")
-                snapshots += (one for one in known if one.repository == name)
+                snapshots += (snapshot for snapshot in known if snapshot.repository == name)
             else:
                 snapshots += _snapshot_views(listing, name, record.cluster)
-        return replace(view, snapshots=tuple(sorted(snapshots, key=lambda one: -one.time_s)), errors=tuple(errors))
+        return replace(
+            view, snapshots=tuple(sorted(snapshots, key=lambda snapshot: -snapshot.time_s)), errors=tuple(errors)
+        )
+
+    def _likely_repositories(self, transfers: Iterable[Transfer | None], policy: BackupPolicy | None) -> list[str]:
+        """The repositories that a volume's policy or transfers have used, or else all in the settings."""
+        used = {transfer.repository for transfer in transfers if transfer and _has_snapshots(transfer)}
+        if policy:
+            used.add(policy.to)
+        return sorted(used.intersection(self._jobs.repositories) or self._jobs.repositories)
+
+
+def _readable(listings: _Listings) -> dict[str, Listing]:
+    return {name: outcome for name, outcome in listings.items() if isinstance(outcome, Listing)}
 
 
 def _unread(request: TransferRequest, found: Sequence[_Listings]) -> Iterator[str]:
-    """Notes on the repositories that cannot be read. One may have the last backup, so only `--from` leaves it out."""
-    readable = [name for name, one in found[0].items() if isinstance(one, Listing)]
-    failures = {name: one for each in found for name, one in each.items() if isinstance(one, JobFailure)}
+    """The notes on the repositories that cannot be read.
+
+    Such a one may have the last backup, so it raises an error instead, unless `--from` names another.
+    """
+    failures = {
+        name: outcome for listings in found for name, outcome in listings.items() if isinstance(outcome, JobFailure)
+    }
     for name, failure in failures.items():
         error = f"cannot read repository {name}: {failure.message}"
         if request.repository in ("", name):
-            kind = UnavailableError if failure.cause in (Cause.UNREACHABLE, Cause.OTHER) else RefusedError
-            raise kind(error + next((f". To do without it, add --from {one}" for one in readable if one != name), ""))
+            if others := [other for other in _readable(found[0]) if other != name]:
+                error += f". To do without it, add --from {others[0]}"
+            if failure.cause in (Cause.UNREACHABLE, Cause.OTHER):
+                raise UnavailableError(error)
+            raise RefusedError(error)
         yield error
 
 
 def _repeated(request: TransferRequest, document: StoredTransfers) -> Transfer | None:
-    transfers = [one.transfer for one in document.transfers]
-    if 0 < request.due_s <= document.last_due_s:
-        return next((one for one in transfers if one.due_s == request.due_s), transfers[0])
-    return next((one for one in transfers if one.id == request.id), None)
+    """The transfer that an earlier request with the same due time or ID has got, if there was one."""
+    transfers = [stored.transfer for stored in document.transfers]
+    if 0 < request.due_s <= document.last_due_s:  # if its transfer is no longer kept, the newest stands in
+        return next((transfer for transfer in transfers if transfer.due_s == request.due_s), transfers[0])
+    return next((transfer for transfer in transfers if transfer.id == request.id), None)
 
 
 def _has_snapshots(transfer: Transfer) -> bool:
@@ -334,7 +371,7 @@ def _has_snapshots(transfer: Transfer) -> bool:
 
 
 def _known_snapshots(record: TransferRecord) -> list[SnapshotView]:
-    """Only the last backup is certain to have outlived the retention."""
+    """The snapshots that the store can vouch for. Only the last backup is certain to have outlived retention."""
     good = record.last_good
     return [SnapshotView(good.snapshot, good.snapshot_s, good.repository, "backup", good.size_bytes)] if good else []
 

@@ -28,11 +28,11 @@ from skep.ports import Clock
 from skep.system.logs import log
 
 YIELD_MAX_S = 6 * 3600.0
-"""Upkeep waits for the repository's transfers, because its lock would lengthen their outages. But not for ever."""
+"""The longest time that upkeep waits for the repository's transfers, whose outages its lock would lengthen."""
 
 
 class Upkeep:
-    """A leader task. Between due times, it calls no engine."""
+    """Keeps a leader task for each repository, which runs its upkeep when due. In between, it calls no engine."""
 
     def __init__(
         self,
@@ -54,10 +54,12 @@ class Upkeep:
         self._clock = clock
         self._documents = documents
         self._unsaved: dict[str, Callable[[UpkeepRecord], UpkeepRecord]] = {}
+        """By repository, the change that stores the outcome of its last job, until that has succeeded."""
         self._yielding_s: dict[str, float] = {}
+        """By repository, the monotonic time since which its due upkeep has waited for transfers."""
 
     def start(self) -> None:
-        """A failure delays only its repository."""
+        """Start a task for each repository, so that a failure delays only its own."""
         for name in self._jobs.repositories:
             alarm = Alarm(self._clock)
             self._policies.listeners.append(alarm.ring)
@@ -84,17 +86,19 @@ class Upkeep:
         _, record = await self._documents.change(name, current)
         if record is None:
             return math.inf
+        # After a pause of the site, the schedule of checks counts from its end.
         excused = replace(record, checked_s=self._jobs.pause.counted_from_s(record.checked_s))
         task = upkeep.next_task(repository, excused, uses, now_s)
         if task is None or task.due_s > now_s:
             self._yielding_s.pop(name, None)
             return task.due_s if task else math.inf
-        if self._is_busy(name) and (left_s := self._patience_s(name)) > 0:
+        if self._is_busy(name) and (left_s := self._yield_left_s(name)) > 0:
             return now_s + left_s
         await self._do(repository, record, task)
         return now_s
 
     def _uses(self, covered: Sequence[Covered]) -> list[Use]:
+        """The volumes and stacks whose last good backup went to the repository of their policy."""
         backups = ((user, self._record_of(user).last_good) for user in covered)
         return [Use(user, good) for user, good in backups if good and good.repository == user.policy.to]
 
@@ -107,13 +111,15 @@ class Upkeep:
         records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._sets.records.all()]
         return any(record.active and record.active.repository == name for record in records)
 
-    def _patience_s(self, name: str) -> float:
+    def _yield_left_s(self, name: str) -> float:
+        """How much longer the due upkeep may wait for transfers. The first call begins that wait."""
         now_s = self._clock.monotonic_s()
         return self._yielding_s.setdefault(name, now_s) + YIELD_MAX_S - now_s
 
     async def _do(self, repository: Repository, record: UpkeepRecord, task: Task) -> None:
+        """Run the jobs of a task, and store and announce the outcome. The first failure stands for all."""
         outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
-        outcome = next((one for one in outcomes if isinstance(one, JobFailure)), outcomes[0])
+        outcome = next((result for result in outcomes if isinstance(result, JobFailure)), outcomes[0])
         if isinstance(outcome, JobFailure):
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
         self._unsaved[record.name] = partial(upkeep.after, task=task, outcome=outcome, now_s=self._clock.wall_s())
@@ -128,10 +134,14 @@ class Upkeep:
             del self._unsaved[name]
 
     async def _run_one(self, task: Task, orders: Sequence[Order]) -> Outcome:
+        """Run one job of a task. The further `orders` are its substitutes, for a node that takes no job."""
         covered = task.uses[0].covered
         limit_s = upkeep.LIMITS_S[task.chore]
         if task.subject and isinstance(covered, CoveredStack):
             outcome = await self._sets.run(covered, orders[0], limit_s)
         else:
             outcome = await self._jobs.run(orders[0], limit_s)
-        return await self._run_one(task, orders[1:]) if orders[1:] and upkeep.suits_another_node(outcome) else outcome
+        substitutes = orders[1:]
+        if substitutes and upkeep.suits_another_node(outcome):
+            return await self._run_one(task, substitutes)
+        return outcome

@@ -22,7 +22,10 @@ class TransferProgress:
 
 
 class TransferRecords:
-    """`listeners` are called with the cluster and the volume after each change, also of a transfer's progress."""
+    """The stored transfers of all volumes, with the progress of those that are active.
+
+    `listeners` are called with the cluster and the volume after each change, also of a transfer's progress.
+    """
 
     def __init__(self, store: LeaderStore) -> None:
         self._store = store
@@ -34,15 +37,16 @@ class TransferRecords:
         self.load = self._documents.load
         self._documents.listeners.append(self._note)
         self.reservations: Callable[[], Iterable[Reservation]] = tuple
-        """Returns those of the active backups, restores and drills of stacks."""
+        """Returns the volumes and nodes that the active backups, restores and drills of stacks need."""
         self.is_leading = False
-        """Whether a leader has loaded them all, and may act on them."""
+        """Whether a leader has loaded all documents, and may act on them."""
 
     @property
     def term(self) -> int:
         return self._store.term
 
     def _note(self, name: str) -> None:
+        """Keep the index of `open` up to date after a document has changed, and tell the listeners."""
         cluster, _, volume = name.rpartition("/")
         document = self.document(cluster, volume)
         if document.damage or any(stored.transfer.is_active or stored.spent for stored in document.transfers):
@@ -70,15 +74,18 @@ class TransferRecords:
     async def change_transfer(
         self, transfer: Transfer, change: Callable[[StoredTransfer], StoredTransfer]
     ) -> StoredTransfer | None:
-        """Like `change`, for one transfer. None if it is no longer kept."""
+        """Store a change of one transfer, as `change` does, and return the transfer. None if it is no longer kept."""
 
         def changed(document: StoredTransfers) -> StoredTransfers:
-            each = (change(one) if one.transfer.id == transfer.id else one for one in document.transfers)
-            return replace(document, transfers=tuple(each))
+            transfers = (
+                change(stored) if stored.transfer.id == transfer.id else stored for stored in document.transfers
+            )
+            return replace(document, transfers=tuple(transfers))
 
         return (await self.change(transfer.cluster, transfer.volume, changed)).named(transfer.id)
 
     def show(self, transfer: Transfer, progress: TransferProgress | None) -> None:
+        """Set the progress that readers see for a transfer, or clear it with None. This is not stored."""
         key = (transfer.cluster, transfer.volume, transfer.id)
         before = self._progress.pop(key, None)
         if progress:
@@ -89,33 +96,43 @@ class TransferRecords:
     # --- Reading
 
     def document(self, cluster: str, volume: str) -> StoredTransfers:
+        """The volume's stored document, or an empty one."""
         return self._documents.known.get(full_name(cluster, volume)) or StoredTransfers(cluster, volume)
 
     def open(self, cluster: str = "") -> list[StoredTransfers]:
-        """The documents that have an active transfer, a job or a damage."""
-        return [one for one in self._open.values() if cluster in ("", one.cluster)]
+        """The documents that have an active transfer, a job, or a half-restored volume. By default, of all clusters."""
+        return [document for document in self._open.values() if cluster in ("", document.cluster)]
 
     def unfinished(self) -> list[StoredTransfer]:
         """The transfers that are active, or have jobs left."""
-        return [one for each in self._open.values() for one in each.transfers if one.transfer.is_active or one.spent]
+        return [
+            stored
+            for document in self._open.values()
+            for stored in document.transfers
+            if stored.transfer.is_active or stored.spent
+        ]
 
     def _active(self, cluster: str) -> Iterator[Transfer]:
-        transfers = (one.transfer for each in self.open(cluster) for one in each.transfers)
-        return (self._shown(one) for one in transfers if one.is_active)
+        transfers = (stored.transfer for document in self.open(cluster) for stored in document.transfers)
+        return (self._shown(transfer) for transfer in transfers if transfer.is_active)
 
     def _shown(self, transfer: Transfer) -> Transfer:
-        now = self._progress.get((transfer.cluster, transfer.volume, transfer.id))
-        if now is None or now.step is not transfer.step or not transfer.is_active:
+        """The transfer with the progress of its present step, if that has any."""
+        progress = self._progress.get((transfer.cluster, transfer.volume, transfer.id))
+        if progress is None or progress.step is not transfer.step or not transfer.is_active:
             return transfer
-        message = now.message or transfer.message
-        return replace(transfer, message=message, bytes_done=now.bytes_done, bytes_total=now.bytes_total)
+        message = progress.message or transfer.message
+        return replace(transfer, message=message, bytes_done=progress.bytes_done, bytes_total=progress.bytes_total)
 
     def of(self, cluster: str, volume: str) -> TransferRecord:
-        """Includes an active transfer that is stored with another volume. That hides the damage that it may mend."""
+        """The record of a volume, including an active transfer of it that is stored with another volume.
+
+        While a transfer of the volume is active, the record hides its damage, because the transfer may mend that.
+        """
         document = self.document(cluster, volume)
-        joined = [one for one in self._active(cluster) if volume in one.volumes and one.volume != volume]
-        transfers = (*joined, *(self._shown(one.transfer) for one in document.transfers))
-        is_written = any(one.is_active and volume in one.volumes for one in transfers)
+        joined = [other for other in self._active(cluster) if volume in other.volumes and other.volume != volume]
+        transfers = (*joined, *(self._shown(stored.transfer) for stored in document.transfers))
+        is_written = any(transfer.is_active and volume in transfer.volumes for transfer in transfers)
         return TransferRecord(
             cluster,
             volume,
@@ -150,7 +167,7 @@ class TransferRecords:
         """The needs of all active transfers, and the reservations of all stacks but this one."""
         for stored in self.unfinished():
             if (transfer := stored.transfer).is_active:
-                nodes = tuple(id for cargo in stored.items for id in (cargo.home_id, stored.target_of(cargo)[0]) if id)
+                nodes = tuple(id for item in stored.items for id in (item.home_id, stored.target_of(item)[0]) if id)
                 needs = Reservation(transfer.cluster, transfer.stack, transfer.kind, transfer.volumes, nodes)
                 yield replace(needs, repository=transfer.repository, volume=transfer.volume)
         yield from (reservation for reservation in self.reservations() if reservation.stack != but_stack)
@@ -167,6 +184,8 @@ class TransferRecords:
 
     def target_id(self, cluster: str, volume: str) -> str:
         """The node to which an active transfer copies the volume, or ""."""
-        active = (stored for each in self.open(cluster) for stored in each.transfers if stored.transfer.is_active)
-        targets = (stored.target_of(cargo) for stored in active for cargo in stored.items if cargo.volume == volume)
+        active = (
+            stored for document in self.open(cluster) for stored in document.transfers if stored.transfer.is_active
+        )
+        targets = (stored.target_of(item) for stored in active for item in stored.items if item.volume == volume)
         return next((id for id, _ in targets), "")

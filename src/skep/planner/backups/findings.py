@@ -1,4 +1,8 @@
-"""Concludes from the outcome of any job that a repository is damaged, or was emptied. Times are wall times."""
+"""Concludes from the outcome of any job that a repository is damaged, or was emptied. Times are wall times.
+
+restic gives each repository an ID when it creates it. skep stores the ID that it has seen at each address. If a job
+finds another one there, or none, the earlier backups are lost, and no volume may count on them.
+"""
 
 import hashlib
 from dataclasses import replace
@@ -16,7 +20,10 @@ UNKNOWN_ID = "unknown"
 
 
 def with_damage(record: UpkeepRecord, message: str, now_s: float) -> UpkeepRecord:
-    """As after a failed check. The next one waits a day, because its lock would hold up restores and repairs."""
+    """Note that a job has found the repository damaged, as if a check had failed.
+
+    The next check thus waits a day, because its lock would hold up restores and repairs.
+    """
     if record.is_damaged:
         return record
     others = (setback for setback in record.setbacks if setback.chore is not Chore.CHECK)
@@ -29,18 +36,23 @@ def address_of(repository: Repository, cluster: str, node: str, *, is_plain: boo
 
     A folder may differ on each node. A network or a secret URL may differ in each Swarm, and on each plain Engine.
     """
-    is_local = bool(repository.network or not repository.url)
-    is_per_node = bool(repository.folder) or (is_local and is_plain)
+    is_per_cluster = bool(repository.network or not repository.url)
+    is_per_node = bool(repository.folder) or (is_per_cluster and is_plain)
     if is_per_node and not node:
         return ""
     sources = sorted((*repository.secrets.items(), *repository.files.items()))
+    # A secret URL is known only by the secret or file that has it.
     url = repository.url or [source for variable, source in sources if variable.startswith("RESTIC_REPOSITORY")]
-    place = (url, repository.network, cluster if is_local else "", node if is_per_node else "")
+    place = (url, repository.network, cluster if is_per_cluster else "", node if is_per_node else "")
     return hashlib.sha256(repr(place).encode()).hexdigest()[:16]
 
 
 def lost_id(record: UpkeepRecord, address: str, found_id: str, *, has_backups: bool) -> str:
-    """The ID of the repository that is no longer at this address, or "". `found_id` is empty if none is there."""
+    """The ID of the repository that is no longer at this address, or "" if nothing is lost.
+
+    found_id: the ID that a job has found there, or "" if there is no repository.
+    has_backups: the store knows of backups that went to this address.
+    """
     if not record.ids and has_backups and not found_id:
         return UNKNOWN_ID
     known_id = record.ids.get(address, "")
@@ -48,16 +60,23 @@ def lost_id(record: UpkeepRecord, address: str, found_id: str, *, has_backups: b
 
 
 def with_id(record: UpkeepRecord, address: str, found_id: str, lost: str, now_s: float) -> UpkeepRecord:
-    """A loss ends if its repository is back, like a folder that is mounted again."""
+    """Store the ID that was found at an address, and the loss of the repository with the ID `lost`, if any.
+
+    A loss ends if its repository is back, like a folder that is mounted again.
+    """
     if not (found_id or lost):
         return record
     losses = {place: loss for place, loss in record.losses.items() if (place, loss.id) != (address, found_id)}
-    losses |= {address: Loss(lost, now_s)} if lost else {}
+    if lost:
+        losses[address] = Loss(lost, now_s)
     return replace(record, ids={**record.ids, address: found_id}, losses=losses)
 
 
 def with_loss(document: _Document, found_id: str, lost: str) -> _Document:
-    """The document of a volume or stack whose last backup went to that address."""
+    """Note in the document of a volume or stack that its last backup is lost with its repository, or is back.
+
+    That backup went to the address where a job has found `found_id`. `lost` is the result of `lost_id`.
+    """
     if not document.lost_with:
         return replace(document, lost_with=lost)
     return replace(document, lost_with="") if document.lost_with == found_id else document

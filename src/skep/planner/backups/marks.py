@@ -1,5 +1,9 @@
 """Decides which marks a transfer sets, and corrects a store that is older than the marks and jobs of its cluster.
 
+A mark is a node label that calls the node's copy of a volume partial, whole, or a fallback, and names the transfer that
+has set it. It survives the loss of skep's store. Without it, a store from a backup could start a service on a
+half-written copy, or resume a restore over newer data.
+
 `model/copy_marks.py` defines the marks, and `controller/backups/marks.py` reads and writes them.
 """
 
@@ -31,11 +35,14 @@ from skep.planner.backups.steps import abandoned
 from skep.planner.volumes.sites import SwarmData, site_of
 
 WENT_BACK = "skep's state was lost, or restored from a backup, during this transfer"
+"""The error of a transfer that the store has lost track of."""
 
 _COMPLETE = ("pinned", "undone")
+"""The values of an item's `fill` with which the target's copy is whole."""
 
 
 def _stamp(transfer: Transfer) -> int:
+    """The number by which marks name this transfer. A later transfer has a greater one."""
     return round(transfer.created_s * 1000)
 
 
@@ -43,30 +50,38 @@ def _stamp(transfer: Transfer) -> int:
 
 
 def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tuple[str, str], Mark]:
-    """By node ID and volume, the marks that must be set before anything is done for this state of a transfer.
+    """The marks that must be set before anything is done for this state of a transfer, by node ID and volume.
 
-    A volume that only jobs mount gets no fallback, because no service could end the trial.
+    The copy that services leave is a fallback until they have run well on the new one. A volume that only jobs mount
+    gets no fallback, because no service could end that trial.
     """
     transfer = stored.transfer
     states: dict[tuple[str, str], CopyState] = {}
     served = {volume for spec in specs if not (spec.schedule or spec.restart.once) for volume in mounted(spec)}
-    is_moving = transfer.step is TransferStep.PIN and not stored.outcome
-    for cargo in stored.items:
-        target_id, _ = stored.target_of(cargo)
-        if cargo.awaits and is_moving:
-            states[target_id, cargo.volume] = CopyState.PARTIAL
-        elif cargo.fill and not cargo.awaits:
-            states[target_id, cargo.volume] = CopyState.WHOLE if cargo.fill in _COMPLETE else CopyState.PARTIAL
-        elif transfer.step is TransferStep.START and cargo.home_id == target_id and not cargo.was_partial:
-            states[target_id, cargo.volume] = CopyState.WHOLE  # from now on, its saved data is outdated
-        if is_moving and cargo.home_id not in ("", target_id) and cargo.volume in served:
-            states[cargo.home_id, cargo.volume] = CopyState.FALLBACK
+    is_pinning = transfer.step is TransferStep.PIN and not stored.outcome
+    for item in stored.items:
+        target_id, _ = stored.target_of(item)
+        starts_on_earlier_data = (
+            transfer.step is TransferStep.START and item.home_id == target_id and not item.was_partial
+        )
+        if item.awaits and is_pinning:  # it gets its pin now, and its data only with a later restore
+            states[target_id, item.volume] = CopyState.PARTIAL
+        elif item.fill and not item.awaits:
+            states[target_id, item.volume] = CopyState.WHOLE if item.fill in _COMPLETE else CopyState.PARTIAL
+        elif starts_on_earlier_data:
+            # Nothing was written. But its saved data is outdated from now on, so no older store may resume from that.
+            states[target_id, item.volume] = CopyState.WHOLE
+        leaves_home = item.home_id not in ("", target_id)
+        if is_pinning and leaves_home and item.volume in served:
+            states[item.home_id, item.volume] = CopyState.FALLBACK
     return {copy: Mark(state, _stamp(transfer)) for copy, state in states.items()}
 
 
 def updated(due: Mark, present: Mark | None) -> Mark:
-    """A partial copy is no fallback."""
-    return present if present and (present.state, due.state) == (CopyState.PARTIAL, CopyState.FALLBACK) else due
+    """The mark to write over the `present` one: the due one, except that a partial copy never becomes a fallback."""
+    if present and present.state is CopyState.PARTIAL and due.state is CopyState.FALLBACK:
+        return present
+    return due
 
 
 def as_whole(present: Mark | None) -> Mark | None:
@@ -80,22 +95,26 @@ def released(fallback: Mark, present: Mark | None) -> Mark | None:
 
 
 def needs_fallback(data: SwarmData, volume: str, now_s: float) -> bool:
-    """Whether the volume's services have yet to run for TRIAL_S on its pinned copy. A stopped one proves nothing."""
+    """Whether the old copy is still needed, because the services have yet to run for TRIAL_S on the pinned one.
+
+    A stopped service proves nothing, so it keeps the old copy needed.
+    """
     node = site_of(data, volume).node
     if node is None or node.state != "ready":
         return True
 
-    def is_well(service: Service) -> bool:
+    def has_passed_trial(service: Service) -> bool:
         tasks = (task for task in data.tasks_of(service) if task.runs and task.node_id == node.id)
         return any(now_s - max(task.created_s, task.since_s) >= TRIAL_S for task in tasks)
 
-    servers = [service for service in data.users(volume) if _is_server(data, service)]
-    return not (servers and all(map(is_well, servers)))
+    services = [service for service in data.users(volume) if _is_long_running(data, service)]
+    return not (services and all(map(has_passed_trial, services)))
 
 
-def _is_server(data: SwarmData, service: Service) -> bool:
-    is_idle = value_at(service.spec, "Mode", "Replicated", "Replicas") == 0 and not is_stopped(service.spec)
-    return not (is_idle or RUN_LABEL in service.labels or has_completed(service, data.tasks_of(service)))
+def _is_long_running(data: SwarmData, service: Service) -> bool:
+    """Whether the service is meant to run all the time, apart from a stop."""
+    is_scaled_to_zero = value_at(service.spec, "Mode", "Replicated", "Replicas") == 0 and not is_stopped(service.spec)
+    return not (is_scaled_to_zero or RUN_LABEL in service.labels or has_completed(service, data.tasks_of(service)))
 
 
 # --- Correcting the store
@@ -103,57 +122,66 @@ def _is_server(data: SwarmData, service: Service) -> bool:
 
 def unless_outdated(stored: StoredTransfer, nodes: Sequence[Node], now_s: float) -> StoredTransfer:
     """End an active transfer if the marks show more progress than it has stored. It would overwrite newer data."""
-    if not any(_is_outdated(stored, cargo, node) for cargo in stored.items for node in nodes):
+    if not any(_is_outdated(stored, item, node) for item in stored.items for node in nodes):
         return stored
-    unknown = tuple(replace(cargo, fill="") for cargo in stored.items)
-    return abandoned(replace(stored, cargo=unknown, is_outdated=True), WENT_BACK, now_s)
+    # What it has stored about its copies is forgotten, so that the marks alone decide.
+    stored = stored.with_items(replace(item, fill="") for item in stored.items)
+    return abandoned(replace(stored, is_outdated=True), WENT_BACK, now_s)
 
 
-def _is_outdated(stored: StoredTransfer, cargo: TransferItem, node: Node) -> bool:
+def _is_outdated(stored: StoredTransfer, item: TransferItem, node: Node) -> bool:
+    """Whether the node's mark for this volume was set after the stored state of an active transfer."""
     transfer = stored.transfer
-    mark = marks_on(node).get(cargo.volume)
+    mark = marks_on(node).get(item.volume)
     if mark is None or not transfer.is_active:
         return False
-    if mark.transfer_ms != _stamp(transfer) or node.id != stored.target_of(cargo)[0]:
-        return mark.transfer_ms > _stamp(transfer)
-    if not (cargo.fill or cargo.awaits):
+    is_own_on_target = mark.transfer_ms == _stamp(transfer) and node.id == stored.target_of(item)[0]
+    if not is_own_on_target:
+        return mark.transfer_ms > _stamp(transfer)  # a later transfer has run
+    if not (item.fill or item.awaits):
+        # The store knows of no write. Only the way back marks a copy that was not written.
         return not stored.outcome
-    return mark.state is not CopyState.PARTIAL and cargo.fill not in _COMPLETE
+    return mark.state is not CopyState.PARTIAL and item.fill not in _COMPLETE  # only the mark knows of the end
 
 
 def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[StoredTransfer]) -> StoredTransfers:
-    """A volume's document with all that its marks say. `transfers` are all stored ones."""
+    """Correct the damage and the old copies in a volume's document from its marks. `transfers` are all stored ones."""
     volume = document.volume
-    pin = site_of(data, document.volume).pin
+    pin = site_of(data, volume).pin
     for node in data.nodes:
         mark = marks_on(node).get(volume)
         if mark is None or any(_overrules(stored, volume, node, mark) for stored in transfers):
             continue
         is_whole = mark.state is not CopyState.PARTIAL
         old = next((copy for copy in document.old_copies if copy.node_id == node.id), None)
-        if pin and pin.node_id == node.id:
+        if pin and pin.node_id == node.id:  # the copy that the services use
             document = without_old_copy(document, node.id)
             document = replace(document, damage="") if is_whole else _damaged(document, node.name)
-        elif pin or old or mark.state is CopyState.FALLBACK:
+        elif pin or old or mark.state is CopyState.FALLBACK:  # a copy that they have left, or never reached
             old = old or OldCopy(node.name, node.id, mark.transfer_ms / 1000)
             document = with_old_copy(document, replace(old, is_whole=is_whole))
-        elif not is_whole:
+        elif not is_whole:  # no pin keeps them away from this partial copy
             document = _damaged(document, node.name)
     return document
 
 
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:
-    """Whether the transfer is still at work on the copy, or has written it since. A Swarm can go back in time too."""
-    here = (cargo for cargo in stored.items if (cargo.volume, stored.target_of(cargo)[0]) == (volume, node.id))
+    """Whether the stored transfer knows the node's copy better than its mark does.
+
+    It does if it is still at work on the copy, or has written it since. A Swarm can go back in time too.
+    """
     transfer = stored.transfer
-    fill = next((cargo.fill for cargo in here), "")
+    here = (item for item in stored.items if item.volume == volume and stored.target_of(item)[0] == node.id)
+    fill = next((item.fill for item in here), "")
     if not fill:
         return False
     is_at_work = transfer.is_active and (transfer.step is not TransferStep.DONE or fill in _COMPLETE)
-    return is_at_work or (mark.state is not CopyState.PARTIAL and _stamp(transfer) > mark.transfer_ms)
+    has_written_since = mark.state is not CopyState.PARTIAL and _stamp(transfer) > mark.transfer_ms
+    return is_at_work or has_written_since
 
 
 def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
+    """Note that an unknown transfer has left the copy on this node incomplete, unless the volume has damage already."""
     volume = document.volume
     damage = (
         f"a transfer that skep's state does not know has left volume {volume} on {node} incomplete, so no service "
@@ -164,13 +192,16 @@ def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
 
 
 def job_of(labels: Mapping[str, str], engine: str = "") -> StoredJob:
-    """A transfer's job, from the labels of its service, or of its container on a plain `engine`."""
+    """Rebuild the record of a transfer's job from the labels of its service, or of its container on a plain `engine`.
+
+    The labels only tell whether the job writes its volume, so its step is either RESTORE or BACKUP.
+    """
     step = TransferStep.RESTORE if TARGET_LABEL in labels else TransferStep.BACKUP
     return StoredJob(labels[RUN_LABEL], step, labels[VOLUME_LABEL], engine or labels.get(TARGET_LABEL, ""))
 
 
 def with_orphan(document: StoredTransfers, job: StoredJob, now_s: float, *, on_swarm: bool) -> StoredTransfers:
-    """Give a job that no transfer names a failed one, so that it is stopped and awaited like any spent job.
+    """Adopt a job that no transfer names: it gets a failed transfer, so that it is stopped and awaited like any other.
 
     A plain Engine has no marks, so there the job itself shows that the copy is partial.
     """
@@ -193,7 +224,10 @@ def with_orphan(document: StoredTransfers, job: StoredJob, now_s: float, *, on_s
 
 
 def last_writer(transfers: Iterable[StoredTransfer], cluster: str, volume: str, node_id: str) -> str:
-    """A job that was given up, and may still write the node's copy, or "". An empty `node_id` stands for any node."""
+    """The name of a job that was given up and may still write the node's copy, or "".
+
+    An empty `node_id` stands for any node.
+    """
     spent = (job for stored in transfers if stored.transfer.cluster == cluster for job in stored.spent)
     writers = (job for job in spent if job.step in RESTORES and not (job.is_sealed or job.has_ended))
     return next((job.name for job in writers if job.volume == volume and node_id in ("", job.node)), "")

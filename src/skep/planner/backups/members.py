@@ -1,4 +1,4 @@
-"""Finds the volumes that belong to a stack's set, and the data that stays outside."""
+"""Finds the volumes that belong to a stack's set, which is one backup of the whole stack, and the data outside."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -55,9 +55,10 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Outsider:
-    """Data outside a set. `source` is a volume's full name, a path on the node, or an anonymous volume's target.
+class ExcludedMount:
+    """A mount whose data a set lacks.
 
+    source: a volume's full name, a path on the node, or an anonymous volume's target.
     service: the short name of the first service that mounts it.
     """
 
@@ -74,10 +75,10 @@ class Outsider:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The data of a stack, sorted by name."""
+    """The data of a stack: the volumes in its set, and the mounts outside. Both are sorted by name."""
 
     members: tuple[Member, ...] = ()
-    outside: tuple[Outsider, ...] = ()
+    outside: tuple[ExcludedMount, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,13 +92,13 @@ class CoveredStack:
     name: str
     policy: StackPolicy
     members: tuple[Member, ...]
-    outside: tuple[Outsider, ...]
+    outside: tuple[ExcludedMount, ...]
     services: Mapping[str, WorkloadSpec]
     changed_s: float = 0.0
 
 
 def services_of(stack: str, specs: Iterable[WorkloadSpec]) -> dict[str, WorkloadSpec]:
-    """The stack's workloads, by short name and in that order."""
+    """The stack's workloads, keyed and sorted by their short names."""
     found = {spec.stack.service: spec for spec in specs if spec.stack and spec.stack.stack == stack}
     return dict(sorted(found.items()))
 
@@ -105,7 +106,7 @@ def services_of(stack: str, specs: Iterable[WorkloadSpec]) -> dict[str, Workload
 def members_of(
     stack: str, policy: BackupPolicy | None, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
 ) -> Membership:
-    """Sort the stack's data. Without a policy, the members are the volumes that one would cover.
+    """Divide the stack's data into members and the rest. Without a policy, the members are those that one would cover.
 
     `specs` and `pins` are those of the whole cluster, as far as they are known.
     """
@@ -113,20 +114,23 @@ def members_of(
     own_policies = backup_policies(specs)
     options = {name: spec.stack.options for name, spec in services.items() if spec.stack}
     dumpers = {option.dump_of: name for name, option in options.items() if option.dump}
-    whiles = dict(pair for option in options.values() for pair in option.whiles) | dict.fromkeys(dumpers, _RUNNING)
+    default_while = policy.while_ if policy else "stopped"
+    whiles = dict(pair for option in options.values() for pair in option.whiles)
+    whiles |= dict.fromkeys(dumpers, _RUNNING)  # a dump needs its service running
     members: dict[str, Member] = {}
-    outside: dict[str, Outsider] = {}
+    outside: dict[str, ExcludedMount] = {}
     for name, spec in services.items():
         for mount in (mount for mount in spec.mounts if mount.type == "volume" or mount in data_mounts(spec)):
             volume = mount.source
             reason = Exclusion.OWN_POLICY if volume in own_policies else unsuited(mount)
-            if reason := reason or _misplaced(volume, stack, specs, pins.get(volume)):
-                outside.setdefault(volume or f"{name}:{mount.target}", Outsider(volume or mount.target, reason, name))
+            reason = reason or _exclusion_by_use(volume, stack, specs, pins.get(volume))
+            if reason:
+                key = volume or f"{name}:{mount.target}"
+                outside.setdefault(key, ExcludedMount(volume or mount.target, reason, name))
             else:
-                while_ = whiles.get(volume) or (policy.while_ if policy else "stopped")
-                members[volume] = Member(volume, while_, dumpers.get(volume, ""))
+                members[volume] = Member(volume, whiles.get(volume) or default_while, dumpers.get(volume, ""))
     return Membership(
-        tuple(members[volume] for volume in sorted(members.keys() - outside)),
+        tuple(members[volume] for volume in sorted(members.keys() - outside)),  # one excluded mount is enough
         tuple(outside[source] for source in sorted(outside)),
     )
 
@@ -147,14 +151,14 @@ def unsuited(mount: Mount) -> Exclusion | None:
     return None if is_local(mount) else Exclusion.TEMPLATE
 
 
-def _misplaced(volume: str, stack: str, specs: Sequence[WorkloadSpec], pin: Pin | None) -> Exclusion | None:
-    """A restore of a borrowed volume would take another application's data back."""
+def _exclusion_by_use(volume: str, stack: str, specs: Sequence[WorkloadSpec], pin: Pin | None) -> Exclusion | None:
+    """Why a volume stays outside the set because of its pin or the workloads that mount it, if so."""
     if pin and pin.exempt:
         return Exclusion.REMOTE if pin.exempt == "remote" else Exclusion.SCATTERED
     users = [spec for spec in specs if any(mount.source == volume for mount in spec.mounts)]
     writers = [spec for spec in users if any(mount.source == volume for mount in data_mounts(spec))]
     if writers and not services_of(stack, writers):
-        return Exclusion.BORROWED
+        return Exclusion.BORROWED  # its restore would take another application's data back
     is_pinned = bool(pin and pin.labelled) or any(volume in pinned_by(spec) for spec in writers)
     is_spread = any(spec.mode == "global" or (spec.count > 1 and not is_pinned) for spec in writers or users)
     return Exclusion.SCATTERED if is_spread else None

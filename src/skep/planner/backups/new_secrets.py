@@ -1,4 +1,7 @@
-"""Decides whether the secrets and the address that an install brings for a repository may take effect."""
+"""Decides whether the secrets and the address that an install brings for a repository may take effect.
+
+The install first tries to open the repository with them, since a wrong password or address would cut off the backups.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -11,7 +14,10 @@ from skep.model.transfers import TransferRecord
 def change_of(
     before: RepositoryAccess | None, after: RepositoryAccess, existing: Collection[str]
 ) -> RepositoryChange | None:
-    """None if nothing needs a test. The Swarm has the secrets `existing`."""
+    """How an install changes the access to a repository, or None if nothing needs a test.
+
+    `existing` are the names of the Swarm's secrets.
+    """
     if before is None:
         return RepositoryChange.ADD
     if is_moved(before, after):
@@ -27,9 +33,11 @@ def is_moved(before: Repository | RepositoryAccess, after: Repository | Reposito
 
 
 def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
-    """The node whose attempt to open the repository counts.
+    """The node whose attempt to open the repository counts. `outcomes` are by node.
 
-    A folder may hold another repository on each node, so one wrong password outweighs any success.
+    A wrong password comes first, then a success, then a missing repository, and then any other failure. A folder may
+    hold
+    another repository on each node, so one wrong password outweighs any success.
     """
 
     def rank(node: str) -> int:

@@ -1,15 +1,20 @@
-"""The volumes, nodes and workloads that a transfer watches. `controller/backups/places.py` observes them."""
+"""A transfer's observation of its cluster: the nodes, the pins, and the users of its volumes.
 
-from collections.abc import Collection, Mapping, Sequence
+`controller/backups/places.py` observes them, and `steps.py` decides from them.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.model.transfers import Dependant, StoredTransfer, TransferKind, TransferStep
+from skep.planner.explain.object_problems import listing
 
 
 @dataclass(frozen=True, slots=True)
 class User:
     """A service, run or container that mounts a volume of the transfer. A backup minds only those that write.
 
+    is_managed: skep can stop it, or wait for its end.
     is_active: it has a container on the transfer's nodes, or is about to get one.
     is_up: it runs where the pin says.
     is_wanted: it should run all the time, apart from this transfer.
@@ -34,19 +39,25 @@ class User:
     is_starting: bool = False
     has_given_up: bool = False
 
+    @property
+    def may_run(self) -> bool:
+        """Whether it is not yet certain to have stopped."""
+        return self.is_active or self.is_unsettled
+
 
 @dataclass(frozen=True, slots=True)
 class TransferObservation:
     """The cluster as it concerns one transfer.
 
-    marks: the tasks or containers that the users have had on the transfer's nodes.
+    `marks`: the IDs of the tasks or containers that the users have had on the transfer's nodes, also of ended ones.
     nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
-    pins, labels: by volume, the node that its pin names, and the one that has its label.
+    pins: by volume, the ID of the node that its pin names.
+    labels: the same, only for the volumes whose node has the pin's label.
     strays: by volume, another node on which a service has run without the data.
-    loose: the services that lack the constraint.
-    misfit: why the services could no longer follow their volumes to the target.
-    dependants: those of a stack's transfer. They are among the users.
-    is_blank: the targets' engines say that they have none of the volumes.
+    `loose`: the services that lack the pin's constraint, so that Swarm may start them on any node.
+    placement_fault: why the services could no longer follow their volumes to the target.
+    dependants: the workloads that a stack's transfer stops because of `depends_on`. They are among the users.
+    targets_lack_volumes: the targets' engines say that they have none of the volumes.
     """
 
     users: Sequence[User] = ()
@@ -58,36 +69,52 @@ class TransferObservation:
     loose: Sequence[str] = ()
     placement_fault: str = ""
     dependants: tuple[Dependant, ...] = ()
-    is_blank: bool = False
+    targets_lack_volumes: bool = False
+
+
+def names_of(users: Iterable[User]) -> str:
+    """The users' names for a message, or "" if there are none."""
+    return listing(sorted(user.name for user in users))
 
 
 def watched_nodes(stored: StoredTransfer) -> dict[str, str]:
     """The names of the nodes on which the transfer reads or writes, by ID."""
-    sources = () if stored.transfer.kind is TransferKind.RESTORE else stored.items
-    nodes = (*((cargo.home_id, cargo.home) for cargo in sources), *map(stored.target_of, stored.items))
-    return {id: name for id, name in nodes if id}
+    is_restore = stored.transfer.kind is TransferKind.RESTORE  # it needs no source, so that may be gone
+    sources = [] if is_restore else [(item.home_id, item.home) for item in stored.items]
+    targets = map(stored.target_of, stored.items)
+    return {id: name for id, name in (*sources, *targets) if id}
 
 
 def will_start(stored: StoredTransfer) -> bool:
     """Whether the transfer will stop its services, or has yet to see them start again."""
-    return TransferStep.START in (stored.transfer.step, *stored.steps)
+    return TransferStep.START in stored.remaining_steps
 
 
 def given_up(stored: StoredTransfer, observed: TransferObservation) -> list[str]:
-    """The services that the restore of a stack leaves as they are, like a worker that has ended with its database."""
-    is_restore = stored.transfer.stack and stored.transfer.kind is TransferKind.RESTORE
-    return sorted(user.name for user in observed.users if is_restore and user.is_wanted and user.has_given_up)
+    """The ended services that the restore of a stack leaves as they are, like a worker that ended with its database."""
+    if not (stored.transfer.stack and stored.transfer.kind is TransferKind.RESTORE):
+        return []
+    return sorted(user.name for user in observed.users if user.is_wanted and user.has_given_up)
 
 
 def stopped_services(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
     """The services that the transfer would stop now, and must then see running again."""
-    wanted = (user for user in observed.users if TransferStep.STOP in stored.steps and user.is_wanted)
-    names = {user.name for user in wanted if user.is_up or stored.transfer.kind is not TransferKind.BACKUP}
-    return tuple(sorted(names.difference(given_up(stored, observed))))
+    if TransferStep.STOP not in stored.steps:
+        return ()
+    users = [user for user in observed.users if user.is_wanted]
+    if stored.transfer.kind is TransferKind.BACKUP:  # it changes nothing, so a service that is down would stay down
+        users = [user for user in users if user.is_up]
+    return tuple(sorted({user.name for user in users}.difference(given_up(stored, observed))))
 
 
 def guarded_volumes(stored: StoredTransfer) -> tuple[str, ...]:
-    """The volumes whose users matter now. The backup of a stack copies the stopped ones first, and then the others."""
+    """The volumes whose users the transfer watches now.
+
+    That is all of them, except in the backup of a stack. That copies the volumes that need a stop first, and those
+    with `while: running` once the services have started again.
+    """
     if not (stored.transfer.stack and stored.transfer.kind is TransferKind.BACKUP):
         return stored.transfer.volumes
-    return tuple(cargo.volume for cargo in stored.items if cargo.is_running != will_start(stored))
+    if will_start(stored):
+        return tuple(item.volume for item in stored.items if not item.is_running)
+    return tuple(item.volume for item in stored.items if item.is_running)

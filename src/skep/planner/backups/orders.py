@@ -1,4 +1,4 @@
-"""The jobs of a transfer's steps: their names, nodes and actions. `steps.py` decides when they run."""
+"""Describes the restic job of each step of a transfer: its name, node and action. `steps.py` decides when it runs."""
 
 import hashlib
 
@@ -9,31 +9,38 @@ from skep.model.restic import Order, SnapshotKind
 from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 
 BACKUPS = frozenset({TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.BACKUP})
+"""The steps that take a snapshot. Their jobs share the repository's lock."""
 RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, TransferStep.UNDO})
+"""The steps that write to a volume."""
 EXCLUSIVE = frozenset(
     {TransferStep.INIT, TransferStep.LOCK, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY}
 )
 """The steps that need the repository for themselves, and no volume."""
 
 
-def new_job(stored: StoredTransfer, cargo: TransferItem, serial: int) -> StoredJob:
-    """The job of the present step for one volume."""
+def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJob:
+    """The job of the present step for one volume. The transfer's identity and `serial` make its name unique."""
     transfer = stored.transfer
-    step = stored.transfer.step
-    is_on_target = step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
-    node = stored.target_of(cargo)[0] if is_on_target else transfer.source_id or cargo.home_id
+    step = transfer.step
     digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
-    return StoredJob(
-        f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}",
-        step,
-        cargo.volume,
-        "" if stored.is_anywhere and step in EXCLUSIVE else node,
-        cargo.saved if step in (TransferStep.READ_BACK, TransferStep.KEEP, TransferStep.UNDO) else cargo.snapshot,
-    )
+    name = f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}"
+    uses_saved_data = step in (TransferStep.READ_BACK, TransferStep.KEEP, TransferStep.UNDO)
+    return StoredJob(name, step, item.volume, _job_node(stored, item), item.saved if uses_saved_data else item.snapshot)
+
+
+def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
+    """The ID of the node that runs the present step for this volume, or "" for any node."""
+    transfer = stored.transfer
+    if stored.is_anywhere and transfer.step in EXCLUSIVE:
+        return ""
+    is_on_target = transfer.step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
+    if is_on_target:
+        return stored.target_of(item)[0]
+    return transfer.source_id or item.home_id
 
 
 def set_of(stored: StoredTransfer) -> SetName | None:
-    """The set to which the transfer's snapshots belong. They count once its seal names them."""
+    """The set to which the snapshots belong, if this is the backup of a stack. They count once its seal names them."""
     transfer = stored.transfer
     return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
 
@@ -41,22 +48,29 @@ def set_of(stored: StoredTransfer) -> SetName | None:
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     """The order of one of the transfer's jobs. It never changes."""
     transfer = stored.transfer
+    item = stored.item_of(job.volume)
+    if job.step is TransferStep.RESTORE and item.scratch:  # a dump was loaded on the node, so no repository is needed
+        copy = restic.CopyVolume(job.volume, item.scratch, dict(item.labels))
+        return Order(job.name, transfer.cluster, job.node, "", copy, lane=job.volume)
+    repository = transfer.repository
+    if job.step in (TransferStep.READ, TransferStep.RESTORE) and item.repository:
+        repository = item.repository
+    return Order(job.name, transfer.cluster, job.node, repository, _restic_action(stored, job, item), lane=job.volume)
+
+
+def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Action:
+    """The action of a job's step. Only a first pass may trust the times of files: every other one reads them all."""
+    transfer = stored.transfer
     volume = job.volume
     step = job.step
-    cargo = next(one for one in stored.items if one.volume == volume)
-    labels = dict(cargo.labels)
-    repository = (cargo.repository if step in (TransferStep.READ, TransferStep.RESTORE) else "") or transfer.repository
-    source = transfer.volume if transfer.as_name and step is TransferStep.RESTORE else volume
     action: restic.Action
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
-    elif step is TransferStep.RESTORE and cargo.scratch:
-        action = restic.CopyVolume(volume, cargo.scratch, labels)
-        repository = ""
     elif step in RESTORES:
-        action = restic.Restore(
-            volume, job.snapshot, source, read_all=step is not TransferStep.FIRST_RESTORE, labels=labels
-        )
+        # With `--as`, the snapshot is of another volume than the one that is written.
+        source = transfer.volume if transfer.as_name and step is TransferStep.RESTORE else volume
+        read_all = step is not TransferStep.FIRST_RESTORE
+        action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
     elif step in (TransferStep.READ, TransferStep.READ_BACK):
         action = restic.Read(job.snapshot)
     elif step is TransferStep.KEEP:
@@ -66,6 +80,8 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
         action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
     elif step is TransferStep.INIT:
         action = restic.Init()
-    else:
-        action = restic.Measure(volume) if step is TransferStep.MEASURE else restic.Discard(volume)
-    return Order(job.name, transfer.cluster, job.node, repository, action, lane=volume)
+    elif step is TransferStep.MEASURE:
+        action = restic.Measure(volume)
+    else:  # TIDY, and also LOCK: a discard needs the exclusive lock, so it shows that the lock can be had
+        action = restic.Discard(volume)
+    return action

@@ -1,7 +1,18 @@
-"""Turns a request into a transfer and its plan: the nodes, the snapshot, the outage, and every refusal."""
+"""Turns a request for a backup, restore or move of one volume into a transfer and its plan, or refuses it.
+
+`controller/backups/transfers.py` calls these functions in this order, and looks at the cluster in between:
+
+1. `route_on_swarm` or `route_on_engines` finds the volumes, their nodes and the target.
+2. `new_transfer` builds the first state, and `refusals` checks it against the users of the volumes.
+3. `with_snapshots` chooses what a restore reads, and `with_space` checks that the data fits.
+4. `plan_view` describes the steps, and the losses to which the user must agree.
+
+A volume's *home* is the node that its pin names, and so the node of its services. Volumes that share a service must be
+on one node, so they move together.
+"""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import count
@@ -42,9 +53,10 @@ from skep.model.volumes import (
 )
 from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
-from skep.planner.backups.records import mounted, unloaded
+from skep.planner.backups.records import awaits_dump_text, mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, noun_and_name, subject_of
-from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
+from skep.planner.backups.safeguards import is_worth_saving, unmanaged_refusal, writes_live_copy
+from skep.planner.backups.steps import steps_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes
@@ -57,11 +69,15 @@ RESTORE = TransferKind.RESTORE
 MOVE = TransferKind.MOVE
 
 ADD_NODE = "Add --node with the node that shall get the data"
+"""The advice for a restore whose node skep cannot choose."""
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The volumes of a request with their present nodes, and the node that gets them. A backup has no target."""
+    """The volumes of a request with their present nodes, and the node that gets them. A backup has no target.
+
+    refusals: the reasons against this route. They are reported together with all others.
+    """
 
     items: tuple[TransferItem, ...]
     target_id: str = ""
@@ -73,7 +89,7 @@ class Route:
 def repository_for(
     request: TransferRequest | StackTransferRequest, policy: BackupPolicy | None, known: Collection[str]
 ) -> str:
-    """The named repository, or that of the policy, or the only one."""
+    """Choose the repository of a request: the named one, or that of the policy, or the only one."""
     name = request.repository or (policy.to if policy else "")
     if name and name not in known:
         raise NotFoundError(f"the settings have no [repositories.{name}]{did_you_mean(name, known)}")
@@ -90,8 +106,11 @@ def repositories_with(
     request: TransferRequest, policy: BackupPolicy | None, record: TransferRecord, known: Collection[str]
 ) -> list[str]:
     """Where else a restore looks for a volume's backups. The last one may have gone elsewhere, as with a move."""
-    names = (policy.to if policy else "", record.last_good.repository if record.last_good else "")
-    return [] if request.repository and record.volume == request.volume else [one for one in names if one in known]
+    if request.repository and record.volume == request.volume:  # the user has decided for this volume
+        return []
+    of_policy = policy.to if policy else ""
+    of_last_backup = record.last_good.repository if record.last_good else ""
+    return [name for name in (of_policy, of_last_backup) if name in known]
 
 
 # --- Routes on a Swarm
@@ -105,36 +124,38 @@ def closed_why(node: Node) -> str:
 
 
 def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node | None) -> Route:
-    """`named` is the node of the request, if it has one."""
+    """Find the volumes and nodes of a request in a Swarm. `named` is the node of the request, if it has one."""
     volume = request.as_name or request.volume
     site = survey.site(volume)
     if request.kind is not RESTORE and volume not in survey.sites:
         advice = did_you_mean(volume, survey.sites) or ": see `skep volume ls`"
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
     if request.kind is BACKUP:
-        return Route((cargo_of(survey, volume),), refusals=tuple(source_refusals(survey, volume)))
+        return Route((item_with_home(survey, volume),), refusals=tuple(source_refusals(survey, volume)))
     if request.kind is RESTORE and (why := why_unpinnable(survey.specs, volume)):
         raise RefusedError(f"skep cannot restore into volume {volume}: {why}")
     if request.as_name and site.services:
         raise RefusedError(f"{listing(list(site.services))} mounts volume {volume}. Choose another name for --as")
     target = named or _default_target(request, survey)
     is_in_place = site.pin is None or site.pin.node_id == target.id
+    # If the services change their node, all of their volumes must follow.
     volumes = [volume] if request.kind is RESTORE and is_in_place else changes.together(survey, volume)
     if request.kind is MOVE:
-        refusals = [why for one in volumes for why in source_refusals(survey, one)]
+        refusals = [why for name in volumes for why in source_refusals(survey, name)]
         refusals += _move_refusals(survey, volumes, target)
     else:
-        refusals = list(filter(None, (why_no_single_copy(survey, one) for one in volumes)))
+        refusals = [why for name in volumes if (why := why_no_single_copy(survey, name))]
+    has_services_there = site.node is not None and is_in_place
     if why := closed_why(target):
         refusals.append(f"node {target.name} {why}")
-    elif not (site.node and is_in_place):
+    elif not has_services_there:
         refusals += placement_faults(survey, volumes, target)
-    cargo = tuple(cargo_of(survey, one) for one in volumes)
-    return Route(cargo, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
+    items = tuple(item_with_home(survey, name) for name in volumes)
+    return Route(items, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
 
 
-def cargo_of(survey: VolumeSurvey, volume: str) -> TransferItem:
-    """A restored volume gets the labels with which its service would have created it."""
+def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
+    """The item for a volume, with its home, and the labels with which its service would have created it."""
     pin = survey.site(volume).pin
     labels = _declared_labels(survey.specs, volume)
     for service in survey.data.users(volume):
@@ -145,21 +166,27 @@ def cargo_of(survey: VolumeSurvey, volume: str) -> TransferItem:
 
 
 def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:
-    return {name: value for spec in specs for one in spec.mounts if one.source == volume for name, value in one.labels}
+    mounts = (mount for spec in specs for mount in spec.mounts if mount.source == volume)
+    return {name: value for mount in mounts for name, value in mount.labels}
 
 
 def why_unpinnable(specs: Sequence[WorkloadSpec], volume: str) -> str:
-    """Without a pin, skep could neither see all writers stop, nor start them on the new copy."""
-    mounts = [one for spec in specs for one in spec.mounts if one.type == "volume" and one.source == volume]
-    return "" if any(volume in kept_volumes(one) for one in specs) else next(map(why_unsuited, mounts), "")
+    """Why the volume gets no pin, or "".
+
+    Without a pin, skep could neither see all writers stop, nor start them on the new copy.
+    """
+    if any(volume in kept_volumes(spec) for spec in specs):
+        return ""
+    mounts = (mount for spec in specs for mount in spec.mounts if mount.type == "volume" and mount.source == volume)
+    return next(map(why_unsuited, mounts), "")
 
 
 def why_no_single_copy(survey: VolumeSurvey, volume: str) -> str:
-    """Why no one copy on a node is the volume's data, or ""."""
+    """Why the volume's data is not a single copy on one node, or ""."""
     site = survey.site(volume)
     if site.state is VolumeState.REMOTE:
         return f"volume {volume} is not on a node's disk"
-    is_spread = site.pin is None and any(not is_single(one.spec) for one in survey.data.users(volume))
+    is_spread = site.pin is None and any(not is_single(service.spec) for service in survey.data.users(volume))
     if site.state is VolumeState.SPLIT or (is_spread and site.state is not VolumeState.LOST):
         return f"several nodes each have their own volume {volume}. Choose one with `skep volume pin {volume} NODE`"
     return changes.two_copies(site) if site.pin and site.pin.strayed_to else ""
@@ -181,44 +208,52 @@ def source_refusals(survey: VolumeSurvey, volume: str, stack: str = "") -> Itera
 
 
 def _move_refusals(survey: VolumeSurvey, volumes: Sequence[str], target: Node) -> Iterator[str]:
-    homes = {one: pin.node_id for one in volumes if (pin := survey.site(one).pin)}
-    if len({*homes.values()}) > 1:
+    """Why these volumes cannot move to the target together, or why a service would not follow them."""
+    home_ids = {pin.node_id for volume in volumes if (pin := survey.site(volume).pin)}
+    if len(home_ids) > 1:
         yield f"the volumes {', '.join(volumes)} share their services, but are on different nodes"
-    elif target.id in homes.values():
+    elif target.id in home_ids:
         yield f"volume {volumes[0]} is on node {target.name} already"
     for service in survey.data.services:
-        loose = {*local_volumes(service.spec, written=True)}.intersection(volumes).difference(pins_of(service.spec))
-        if loose and not is_single(service.spec):
-            yield f"{service.name} writes volume {min(loose)} with several replicas and no pin, and would not follow it"
+        written = {*local_volumes(service.spec, written=True)}.intersection(volumes)
+        unpinned = written.difference(pins_of(service.spec))
+        if unpinned and not is_single(service.spec):
+            volume = min(unpinned)
+            yield f"{service.name} writes volume {volume} with several replicas and no pin, and would not follow it"
 
 
 def placement_faults(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> list[str]:
-    """Why the services of these volumes could not run on the node."""
-    excluded = changes.excluded(survey, volumes, node)
+    """Why the services of these volumes could not run on the node: their constraints, or a lack of room."""
     data = survey.data
-    found = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
-    users = [one for one in data.services if {*local_volumes(one.spec)}.intersection(volumes) and is_single(one.spec)]
-    users = [one for one in users if one.name not in excluded and RUN_LABEL not in one.labels]
-    running = {task.service_id for task in data.tasks if task.desired_state == "running"}
-    others = [task for task in data.tasks if task.service_id not in {one.id for one in users}]
-    scheduler = Scheduler([node], data.services, others)
-    for service in (one for one in users if one.id in running):
+    excluded = changes.excluded(survey, volumes, node)
+    faults = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
+    users = (service for service in data.services if {*local_volumes(service.spec)}.intersection(volumes))
+    moving = [
+        service
+        for service in users
+        if is_single(service.spec) and service.name not in excluded and RUN_LABEL not in service.labels
+    ]
+    moving_ids = {service.id for service in moving}
+    running_ids = {task.service_id for task in data.tasks if task.desired_state == "running"}
+    # Each running service is placed on the node in turn, without its present tasks, pins or stop.
+    scheduler = Scheduler([node], data.services, [task for task in data.tasks if task.service_id not in moving_ids])
+    for service in (service for service in moving if service.id in running_ids):
         if obstacle := scheduler.place(replace(service, spec=without_pins(without_stop(service.spec, 1))), {1}):
-            found.append(f"{service.name} does not fit on node {node.name}: {obstacle}")
-    return found
+            faults.append(f"{service.name} does not fit on node {node.name}: {obstacle}")
+    return faults
 
 
 def node_changes(stored: StoredTransfer) -> list[Transfer]:
-    """The transfer's share for each node to which it has yet to take services."""
-    transfer = stored.transfer
-    if stored.outcome or TransferStep.PIN not in (transfer.step, *stored.steps):
+    """Split a transfer by the nodes to which it has yet to take services. Each share has the volumes that go there."""
+    if stored.outcome or TransferStep.PIN not in stored.remaining_steps:
         return []
-    targets = {cargo.volume: stored.target_of(cargo) for cargo in stored.items}
-    new = {targets[cargo.volume] for cargo in stored.items if cargo.home_id not in ("", targets[cargo.volume][0])}
-    return [
-        replace(transfer, target_id=id, target=name, volumes=tuple(v for v in targets if targets[v][0] == id))
-        for id, name in sorted(new)
-    ]
+    targets = {item.volume: stored.target_of(item) for item in stored.items}
+    new_nodes = {targets[item.volume] for item in stored.items if item.home_id not in ("", targets[item.volume][0])}
+    shares = []
+    for id, name in sorted(new_nodes):
+        volumes = tuple(volume for volume, (target_id, _) in targets.items() if target_id == id)
+        shares.append(replace(stored.transfer, target_id=id, target=name, volumes=volumes))
+    return shares
 
 
 def late_placement_fault(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
@@ -227,17 +262,24 @@ def late_placement_fault(transfer: Transfer, data: SwarmData, specs: Sequence[Wo
     for volume in transfer.volumes:
         if why := why_unpinnable(specs, volume):
             return f"volume {volume} can no longer be pinned: {why}"
-    for spec in (one for one in specs if one.mode == "replicated" and {*kept_volumes(one)} & {*transfer.volumes}):
+    moving = (spec for spec in specs if spec.mode == "replicated" and {*kept_volumes(spec)} & {*transfer.volumes})
+    for spec in moving:
         if target and (constraints := unmet(spec, target)):
             return f"node {transfer.target} no longer meets {', '.join(constraints)} of {spec.name}"
-        others = (site_of(data, one).pin for one in kept_volumes(spec) if one not in transfer.volumes)
-        if pin := next((one for one in others if one and not one.exempt and one.node_id != transfer.target_id), None):
-            return f"{spec.name} now also mounts volume {pin.volume}, which would stay on node {pin.node_name}"
+        other_pins = (site_of(data, volume).pin for volume in kept_volumes(spec) if volume not in transfer.volumes)
+        for pin in other_pins:
+            if pin and not pin.exempt and pin.node_id != transfer.target_id:
+                return f"{spec.name} now also mounts volume {pin.volume}, which would stay on node {pin.node_name}"
     return ""
 
 
 def _default_target(request: TransferRequest, survey: VolumeSurvey) -> Node:
-    """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
+    """Choose the node for a restore that names none.
+
+    That is the volume's home. If it has none, it is the node of the volumes that share its services, or else the node
+    with
+    the fewest volumes among those that can run these services.
+    """
     volume = request.volume
     data = survey.data
     site = survey.site(volume)
@@ -247,10 +289,10 @@ def _default_target(request: TransferRequest, survey: VolumeSurvey) -> Node:
         return own
     if site.pin and site.pin.strayed_to and not request.as_name:
         raise RefusedError(changes.two_copies(site))
-    if site.node and (why := closed_why(site.node)):
+    if site.node and (why := closed_why(site.node)):  # it may return with newer data, so the user must decide
         raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {ADD_NODE}")
     volumes = changes.together(survey, volume)
-    if beside := next((node for one in volumes if (node := survey.site(one).node)), None):
+    if beside := next((node for name in volumes if (node := survey.site(name).node)), None):
         return beside
     fitting = [node for node in data.nodes if not closed_why(node) and not placement_faults(survey, volumes, node)]
     if not fitting:
@@ -276,31 +318,37 @@ class EngineVolumes:
 def route_on_engines(
     request: TransferRequest, engines: Sequence[EngineVolumes], specs: Sequence[WorkloadSpec]
 ) -> Route:
-    """Nothing pins a volume on plain Engines, so a restore goes to the engine that has the volume, if any does."""
+    """Find the engine of a request among plain Engines.
+
+    Nothing pins a volume there, so a restore goes to the engine that has the volume, if any does.
+    """
     volume = request.as_name or request.volume
     if request.kind is MOVE:
         raise RefusedError("only a Swarm's volumes can move. On plain Engines, back up and restore")
-    if request.as_name and (users := [one.name for one in specs if volume in mounted(one)]):
+    if request.as_name and (users := [spec.name for spec in specs if volume in mounted(spec)]):
         raise RefusedError(f"{listing(users)} mounts volume {volume}. Choose another name for --as")
     engine = _engine_for(request, engines)
     if request.kind is BACKUP and volume not in engine.volumes:
         advice = did_you_mean(volume, engine.volumes)
         raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
-    cargo = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
-    return Route((cargo,), *((engine.source, engine.name) if request.kind is RESTORE else ("", "")), on_swarm=False)
+    item = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
+    if request.kind is RESTORE:
+        return Route((item,), engine.source, engine.name, on_swarm=False)
+    return Route((item,), on_swarm=False)
 
 
 def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> EngineVolumes:
-    named = [one for one in engines if request.node in ("", one.source, one.name)]
+    """The only engine that the request can mean. One that does not respond may have the volume, so that refuses it."""
+    named = [engine for engine in engines if request.node in ("", engine.source, engine.name)]
     if not named:
         raise NotFoundError(f"there is no engine {request.node}{did_you_mean(request.node, (e.name for e in engines))}")
-    if silent := next((one for one in named if one.error), None):
+    if silent := next((engine for engine in named if engine.error), None):
         raise RefusedError(f"cannot look for volume {request.volume} on engine {silent.name}: {silent.error}")
-    found = [one for one in named if request.volume in one.volumes] or named
+    found = [engine for engine in named if request.volume in engine.volumes] or named
     if len(found) > 1:
         has = "each have a" if request.volume in found[0].volumes else "have no"
         raise RefusedError(
-            f"the engines {listing([one.name for one in found])} {has} volume {request.volume}. Add --node"
+            f"the engines {listing([engine.name for engine in found])} {has} volume {request.volume}. Add --node"
         )
     return found[0]
 
@@ -309,9 +357,14 @@ def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> E
 
 
 def new_id(request: TransferRequest | StackTransferRequest, taken: Collection[str], now_s: float) -> str:
-    """`backup-20260102-030000`, in UTC."""
+    """The request's own ID, or else a free one such as `backup-20260102-030000`, in UTC. A second gets `-2`."""
+    if request.id:
+        return request.id
     stem = f"{request.kind}-{datetime.fromtimestamp(request.due_s or now_s, UTC):%Y%m%d-%H%M%S}"
-    return request.id or next(id for n in count(1) if (id := stem if n == 1 else f"{stem}-{n}") not in taken)
+    if stem not in taken:
+        return stem
+    numbered = (f"{stem}-{number}" for number in count(2))
+    return next(id for id in numbered if id not in taken)
 
 
 def bare_transfer(request: TransferRequest, cluster: str, repository: str, now_s: float) -> Transfer:
@@ -338,31 +391,34 @@ def new_transfer(
     policy: BackupPolicy | None,
     records: Mapping[str, TransferRecord],
 ) -> StoredTransfer:
-    """`records` has the record of each volume of the route."""
-
+    """Build the first state of a transfer from its route. `records` has the record of each volume of the route."""
     first = route.items[0]
     during = request.during or (policy.while_ if policy else "stopped")
+    stops = request.kind is not BACKUP or during == "stopped"
     transfer = replace(
         bare,
-        volumes=tuple(one.volume for one in route.items),
+        volumes=tuple(item.volume for item in route.items),
         source=first.home,
         source_id=first.home_id,
         target=route.target,
         target_id=route.target_id,
     )
+    items = (
+        replace(item, was_partial=was_partial(item, route.target_id, records[item.volume])) for item in route.items
+    )
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
-        tuple(replace(one, was_partial=was_partial(one, route.target_id, records[one.volume])) for one in route.items),
+        tuple(items),
         route.on_swarm,
-        steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped", saves=not request.no_save),
+        steps_of(request.kind, stops=stops, saves=not request.no_save),
         since_s=bare.created_s,
         stop_s=policy.stop_deadline_s if policy else STOP_DEADLINE_S,
     )
 
 
-def was_partial(cargo: TransferItem, target_id: str, record: TransferRecord) -> bool:
-    """Whether the target's copy is incomplete."""
-    is_damaged = bool(record.damage) and cargo.home_id in ("", target_id)
+def was_partial(item: TransferItem, target_id: str, record: TransferRecord) -> bool:
+    """Whether an earlier transfer has left the target's copy incomplete, as the live copy or as an old one."""
+    is_damaged = bool(record.damage) and item.home_id in ("", target_id)
     return is_damaged or any(copy.node_id == target_id and not copy.is_whole for copy in record.old_copies)
 
 
@@ -376,17 +432,24 @@ def busy_refusal(active: Transfer | StackTransfer | Reservation) -> str:
 def refusals(
     stored: StoredTransfer, observed: TransferObservation, records: Mapping[str, TransferRecord], repository: Repository
 ) -> Iterator[str]:
-    """The refusals that do not depend on the route."""
-    if stored.transfer.kind is not RESTORE:
-        yield from (one.damage for one in records.values() if one.damage)
+    """The refusals that do not depend on the route: a half-restored volume, or a service that must not be stopped."""
+    transfer = stored.transfer
+    if transfer.kind is not RESTORE:  # a half-restored copy must not become a backup, or the copy on another node
+        yield from (record.damage for record in records.values() if record.damage)
     if TransferStep.STOP not in stored.steps:
         return
     if unmanaged := unmanaged_refusal(observed):
-        way = ", or give its volume `while: running`" if stored.transfer.stack else ", or add `--while running`"
-        yield unmanaged + (way if stored.transfer.kind is BACKUP else "")
-    host = re.search(r"//(?:[^/]*@)?(?:tasks\.)?([^:/]+)", repository.url) if repository.network else None
-    for name in (one.name for one in observed.users if host and host[1] in (one.name, one.name.partition("_")[2])):
+        if transfer.kind is BACKUP:
+            unmanaged += ", or give its volume `while: running`" if transfer.stack else ", or add `--while running`"
+        yield unmanaged
+    for name in (user.name for user in observed.users if _serves(user.name, repository)):
         yield f"{name} serves repository {repository.name}, and would be stopped for the copy. Use another repository"
+
+
+def _serves(service: str, repository: Repository) -> bool:
+    """Whether the repository runs in the cluster, and its URL names this service, with or without its stack."""
+    host = re.search(r"//(?:[^/]*@)?(?:tasks\.)?([^:/]+)", repository.url) if repository.network else None
+    return host is not None and host[1] in (service, service.partition("_")[2])
 
 
 # --- Snapshots and space
@@ -395,48 +458,68 @@ def refusals(
 def with_snapshots(
     stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]], *, is_stopped: bool = False
 ) -> tuple[StoredTransfer, list[str]]:
-    """Choose the snapshots of a restore from each volume's listings, by repository. Also returns the notes on them.
+    """Choose the snapshots of a restore. Also returns the notes on them for the plan.
 
-    If a user has stopped the services, a dumped volume may follow without its data. Its stack is restored next.
+    The request selects the snapshot of the first volume. The others follow it to its node, and get matching ones.
+
+    read: for each item, the listings of its snapshots by repository.
+    is_stopped: a user has stopped the services. A volume whose backup is a dump may then follow without its data,
+        because its stack is restored next. Otherwise a dump is refused.
     """
     transfer = stored.transfer
     listings = [*map(_merged, read)]
-    first = _chosen(transfer, request, listings[0], f"repository {' or '.join(read[0])}")
-    chosen: list[Snapshot | None] = [first]
-    for one in listings[1:]:
-        backups = _backups(transfer, one, request.at_s)
-        same_set = [snapshot for snapshot in one.snapshots if _are_of_one_set(snapshot, first)]
-        chosen.append(min(same_set or backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
-    dumps = [found for found in chosen[1:] if is_stopped and found and found.kind is SnapshotKind.DUMP]
-    chosen = [None if found in dumps else found for found in chosen]
-    of_sets = [_note_on_part(snapshot, snapshot.part_of) for snapshot in chosen if snapshot and snapshot.part_of]
-    cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.items, chosen, strict=True))
-    moved = {item.volume for item in cargo if item.home_id != transfer.target_id}
-    loads = {dump.volume: _restore_command(dump) for dump in dumps if dump.volume in moved}
-    cargo = tuple(replace(item, awaits=loads.get(item.volume, "")) for item in cargo)
-    size = sum(one.size_bytes or 0 for one in cargo)
-    transfer = replace(
-        transfer, repository=first.repository, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size
-    )
-    notes = [*dict.fromkeys(of_sets)]
+    first = _requested_snapshot(transfer, request, listings[0], f"repository {' or '.join(read[0])}")
+    others = [_matching_snapshot(transfer, first, listed, request.at_s) for listed in listings[1:]]
+    dumps = [snapshot for snapshot in others if is_stopped and snapshot and snapshot.kind is SnapshotKind.DUMP]
+    chosen = [None if snapshot in dumps else snapshot for snapshot in (first, *others)]
+    notes = _notes_on_sets(filter(None, chosen))
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
-    unnamed = () if request.snapshot else zip(chosen, listings, strict=True)
-    passed = [note for found, listed in unnamed if found for note in _passed_over(found, listed)]
-    passed += (unloaded(item) for item in cargo if item.awaits)
-    notes += passed
-    transfer = replace(transfer, warning="; ".join(passed))  # a script may never see the plan
+
+    moved = {item.volume for item in stored.items if item.home_id != transfer.target_id}
+    load_commands = {dump.volume: _restore_command(dump) for dump in dumps if dump.volume in moved}
+    stored = stored.with_items(
+        replace(_with_snapshot(item, snapshot), awaits=load_commands.get(item.volume, ""))
+        for item, snapshot in zip(stored.items, chosen, strict=True)
+    )
+
+    warnings: list[str] = []
+    for snapshot, listed in zip(chosen, listings, strict=True):
+        if snapshot and not request.snapshot:  # a user who names the snapshot has made the choice
+            warnings += _passed_over(snapshot, listed)
+    warnings += (awaits_dump_text(item) for item in stored.items if item.awaits)
+    notes += warnings
     if any(snapshot and not _are_of_one_set(snapshot, first) for snapshot in chosen[1:]):
         notes.append("the volumes were backed up one by one, so their snapshots may not match")
-    return replace(stored, transfer=transfer, cargo=cargo), notes
+    transfer = replace(
+        transfer,
+        repository=first.repository,
+        snapshot=first.id,
+        snapshot_s=first.time_s,
+        size_bytes=sum(item.size_bytes or 0 for item in stored.items),
+        warning="; ".join(warnings),  # a script may never see the plan
+    )
+    return replace(stored, transfer=transfer), notes
+
+
+def _matching_snapshot(transfer: Transfer, first: Snapshot, listed: Listing, at_s: float) -> Snapshot | None:
+    """The snapshot of another volume that fits `first` best: one of the same set, or the backup nearest in time."""
+    of_same_set = [snapshot for snapshot in listed.snapshots if _are_of_one_set(snapshot, first)]
+    candidates = of_same_set or _backups(transfer, listed, at_s)
+    return min(candidates, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None)
 
 
 def _are_of_one_set(snapshot: Snapshot, other: Snapshot) -> bool:
     return snapshot.kind.is_backup and snapshot.part_of is not None and snapshot.part_of == other.part_of
 
 
+def _notes_on_sets(snapshots: Iterable[Snapshot]) -> list[str]:
+    """A note on each set, or backup of a whole stack, to which any of the snapshots belongs."""
+    return [*dict.fromkeys(_note_on_part(snapshot, snapshot.part_of) for snapshot in snapshots if snapshot.part_of)]
+
+
 def _note_on_part(part: Snapshot, name: SetName) -> str:
-    """RefusedError for a dump."""
+    """Say that only one part of a set is restored. Raises RefusedError for a dump, which only its stack can load."""
     if part.kind is SnapshotKind.DUMP:
         raise RefusedError(
             f"the backup of volume {part.volume} of {time_text(part.time_s)} is a dump, which must be loaded. Run "
@@ -454,11 +537,12 @@ def _restore_command(snapshot: Snapshot) -> str:
     return f"`skep volume restore {snapshot.volume} --at {snapshot.id[:ID_SHOWN]}`"
 
 
-def _passed_over(chosen: Snapshot, found: Listing) -> Iterator[str]:
-    """Name the last backup of each earlier Swarm. A rebuilt one may have backed up an empty volume since."""
-    backups = (other for other in found.snapshots if other.kind.is_backup and other.cluster == chosen.cluster)
-    for origin, last in {other.origin: other for other in sorted(backups, key=lambda other: other.time_s)}.items():
-        if origin not in (chosen.origin, found.origin):
+def _passed_over(chosen: Snapshot, listed: Listing) -> Iterator[str]:
+    """Warn of the last backup of each earlier Swarm. A rebuilt one may have backed up an empty volume since."""
+    backups = (other for other in listed.snapshots if other.kind.is_backup and other.cluster == chosen.cluster)
+    last_by_origin = {other.origin: other for other in sorted(backups, key=lambda other: other.time_s)}
+    for origin, last in last_by_origin.items():
+        if origin not in (chosen.origin, listed.origin):
             yield (
                 f"this passes over the backups of {chosen.volume} from before cluster {chosen.cluster} was rebuilt, or "
                 f"from a namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, "
@@ -466,44 +550,58 @@ def _passed_over(chosen: Snapshot, found: Listing) -> Iterator[str]:
             )
 
 
-def _with_snapshot(cargo: TransferItem, found: Snapshot) -> TransferItem:
+def _with_snapshot(item: TransferItem, found: Snapshot | None) -> TransferItem:
+    if found is None:
+        return item
     return replace(
-        cargo, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes, repository=found.repository
+        item, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes, repository=found.repository
     )
 
 
 def _merged(listings: Mapping[str, Listing]) -> Listing:
-    """A repository that does not exist yet has no origin."""
-    found = {one.id: replace(one, repository=name) for name, each in listings.items() for one in each.snapshots}
-    return Listing(tuple(found.values()), max(one.origin for one in listings.values()))
+    """Join the listings of several repositories, and note in each snapshot where it is."""
+    by_id = {
+        snapshot.id: replace(snapshot, repository=name)
+        for name, listed in listings.items()
+        for snapshot in listed.snapshots
+    }
+    # All have the origin of this cluster, except that of a repository that does not exist yet, which has none.
+    return Listing(tuple(by_id.values()), max(listed.origin for listed in listings.values()))
 
 
-def _backups(transfer: Transfer, found: Listing, at_s: float) -> list[Snapshot]:
-    """Those of a namesake count only if this cluster has none. A time is given in whole seconds."""
-    backups = [one for one in found.snapshots if one.kind.is_backup and one.cluster == transfer.cluster]
-    backups = [one for one in backups if not at_s or int(one.time_s) <= at_s]
-    return [one for one in backups if one.origin == found.origin] or backups
+def _backups(transfer: Transfer, listed: Listing, at_s: float) -> list[Snapshot]:
+    """The cluster's backups up to `at_s`, which is in whole seconds, or 0 for all.
+
+    Those of another Swarm with the cluster's name, as before a rebuild, count only if this one has none.
+    """
+    of_name = [backup for backup in listed.snapshots if backup.kind.is_backup and backup.cluster == transfer.cluster]
+    in_time = [backup for backup in of_name if not at_s or int(backup.time_s) <= at_s]
+    return [backup for backup in in_time if backup.origin == listed.origin] or in_time
 
 
-def _chosen(transfer: Transfer, request: TransferRequest, found: Listing, place: str) -> Snapshot:
+def _requested_snapshot(transfer: Transfer, request: TransferRequest, listed: Listing, place: str) -> Snapshot:
+    """The snapshot with the request's ID, or else the newest backup up to its time. A draft is never restored.
+
+    If there is none, the error says what there is instead. `place` names the repositories for that.
+    """
     volume = transfer.volume
-    usable = [one for one in found.snapshots if one.kind is not SnapshotKind.DRAFT]
+    usable = [snapshot for snapshot in listed.snapshots if snapshot.kind is not SnapshotKind.DRAFT]
     if request.snapshot:
-        named = [one for one in usable if one.id.startswith(request.snapshot)]
+        named = [snapshot for snapshot in usable if snapshot.id.startswith(request.snapshot)]
         if len(named) > 1:
             raise RefusedError(f"{len(named)} snapshots start with {request.snapshot}. Give more of the ID")
         if not named:
             missing = f"{place} has no snapshot {request.snapshot} of volume {volume}"
             raise NotFoundError(f"{missing}: see `skep volume history {volume}`")
         return named[0]
-    if backups := _backups(transfer, found, request.at_s):
-        return max(backups, key=lambda one: one.time_s)
+    if backups := _backups(transfer, listed, request.at_s):
+        return max(backups, key=lambda snapshot: snapshot.time_s)
     missing = f"{place} has no backup of volume {volume}"
-    if later := _backups(transfer, found, 0.0):
-        oldest = time_text(min(one.time_s for one in later))
+    if later := _backups(transfer, listed, 0.0):
+        oldest = time_text(min(snapshot.time_s for snapshot in later))
         raise NotFoundError(f"{missing} up to {time_text(request.at_s)}. The oldest is of {oldest}")
-    if foreign := [one for one in usable if one.kind.is_backup]:
-        last = max(foreign, key=lambda one: one.time_s)
+    if foreign := [snapshot for snapshot in usable if snapshot.kind.is_backup]:
+        last = max(foreign, key=lambda snapshot: snapshot.time_s)
         way = f"For the newest of cluster {last.cluster}, add --at {last.id[:ID_SHOWN]}"
         raise NotFoundError(f"{missing} of cluster {transfer.cluster}. {way}")
     raise NotFoundError(missing)
@@ -512,35 +610,45 @@ def _chosen(transfer: Transfer, request: TransferRequest, found: Listing, place:
 def with_space(
     stored: StoredTransfer, sources: Sequence[Space | JobFailure], targets: Sequence[Space | JobFailure]
 ) -> tuple[StoredTransfer, list[str]]:
-    """Add the measures of each volume, and return notes. A restore has no `sources`. RefusedError if it cannot fit."""
+    """Add each volume's size, and whether its target has data to save. Also returns the notes for the plan.
+
+    `sources` and `targets` have a measure for each item, but a restore has no `sources`. Raises RefusedError if the
+    data cannot fit.
+    """
     transfer = stored.transfer
-    cargo = list(stored.items)
-    for number, source in enumerate(sources):
+    items = list(stored.items)
+    for index, source in enumerate(sources):
         if isinstance(source, Space) and not source.exists:
-            raise RefusedError(f"node {transfer.source} has no volume {cargo[number].volume}: no service has run yet")
-        cargo[number] = replace(cargo[number], size_bytes=source.size_bytes if isinstance(source, Space) else None)
-    for number, target in enumerate(targets):
-        cargo[number] = replace(cargo[number], must_save=isinstance(target, JobFailure) or not _is_empty(target))
-    size = sum(one.size_bytes or 0 for one in cargo)
-    stored = replace(stored, cargo=tuple(cargo), transfer=replace(transfer, size_bytes=size))
-    if failure := next((one for one in (*sources, *targets) if isinstance(one, JobFailure)), None):
+            raise RefusedError(f"node {transfer.source} has no volume {items[index].volume}: no service has run yet")
+        items[index] = replace(items[index], size_bytes=source.size_bytes if isinstance(source, Space) else None)
+    for index, target in enumerate(targets):
+        may_have_data = isinstance(target, JobFailure) or not _is_empty(target)
+        items[index] = replace(items[index], must_save=may_have_data)
+    size = sum(item.size_bytes or 0 for item in items)
+    stored = replace(stored.with_items(items), transfer=replace(transfer, size_bytes=size))
+    if failure := next((outcome for outcome in (*sources, *targets) if isinstance(outcome, JobFailure)), None):
         return stored, [f"skep has not checked the space on {transfer.target}: {failure.message}"]
-    spaces = [one for one in targets if isinstance(one, Space)]
-    needed = size - sum(one.size_bytes for one in spaces)
-    free = min(one.free_bytes for one in spaces)
+    spaces = [target for target in targets if isinstance(target, Space)]
+    needed = size - sum(space.size_bytes for space in spaces)  # the data that is replaced makes room
+    free = min(space.free_bytes for space in spaces)
     if needed > free:
         raise RefusedError(f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}")
     return stored, [f"the data takes {size_text(size)}, and {transfer.target} has {size_text(free)} free"]
 
 
 def require_whole(stored: StoredTransfer) -> None:
-    """A volume that a restore has no snapshot of is used as it is on the target."""
+    """Refuse a restore that would start services on an incomplete copy.
+
+    A volume of which the restore has no snapshot is used as it is on the target.
+    """
     target = stored.transfer.target
-    for one in (one for one in stored.items if not (one.snapshot or one.awaits) and one.was_partial and one.must_save):
-        raise RefusedError(
-            f"volume {one.volume} has no backup, and its copy on {target} is incomplete. Choose another node, or "
-            f"delete that copy with `skep volume rm {one.volume} --node {target}`"
-        )
+    for item in stored.items:
+        is_used_as_it_is = not (item.snapshot or item.awaits)
+        if is_used_as_it_is and item.was_partial and item.must_save:
+            raise RefusedError(
+                f"volume {item.volume} has no backup, and its copy on {target} is incomplete. Choose another node, or "
+                f"delete that copy with `skep volume rm {item.volume} --node {target}`"
+            )
 
 
 def _is_empty(space: Space) -> bool:
@@ -564,7 +672,7 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
         transfer.target,
         transfer.snapshot,
         transfer.snapshot_s,
-        steps=tuple(_steps(stored, ", ".join(stops))),
+        steps=tuple(_step_lines(stored, ", ".join(stops))),
         stops=stops,
         stop_s=stored.stop_s if stops and transfer.kind is not RESTORE else 0.0,
         losses=tuple(_losses(stored)),
@@ -573,76 +681,110 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
 
 
 def with_constraints_first(stored: StoredTransfer, observed: TransferObservation) -> StoredTransfer:
-    """A move of a volume whose services Swarm could start on the unfinished copy begins with their pin."""
-    is_loose = stored.transfer.kind is MOVE and bool(observed.loose)
-    return replace(stored, steps=(TransferStep.CONSTRAIN, *stored.steps)) if is_loose else stored
+    """Begin a move by pinning the services to the source, if Swarm could else start one on the unfinished copy."""
+    if stored.transfer.kind is MOVE and observed.loose:
+        return replace(stored, steps=(TransferStep.CONSTRAIN, *stored.steps))
+    return stored
 
 
-def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
+def _step_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
+    """The plan's sentence for each step. `services` names those that are stopped."""
     transfer = stored.transfer
-    kind = stored.transfer.kind
-    volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
-    way = f"from {transfer.source} to " + (f"{transfer.target} through " if kind is MOVE else "")
-    way += f"repository {transfer.repository}"
-    filled = [cargo for cargo in stored.items if cargo.must_save and is_worth_saving(stored, cargo)]
-    saved = [cargo.volume for cargo in filled if TransferStep.SAVE in stored.steps]
-    saves = [f"save the present data of {volume} on {transfer.target}, and read it back" for volume in saved]
-    if kind is RESTORE:
-        yield from (
-            f"check that snapshot {cargo.snapshot[:ID_SHOWN]} can be read" for cargo in filled if cargo.snapshot
-        )
-        yield from [f"stop {services}"] if services else ()
-        yield from saves
-        for one in (one for one in stored.items if one.snapshot):
-            snapshot = f"snapshot {one.snapshot[:ID_SHOWN]} of {time_text(one.snapshot_s)}"
-            yield f"restore {snapshot} from repository {one.repository} into volume {one.volume} on {transfer.target}"
+    if transfer.kind is RESTORE:
+        yield from _restore_lines(stored, services)
     else:
-        if TransferStep.CONSTRAIN in stored.steps:
-            yield f"pin {volumes} to node {transfer.source} first, which may restart its services"
-        yield from saves
-        yield f"copy {volumes} {way}" + (f" while {services} runs" if services else "")
-        if services:
-            yield f"stop {services} for at most {duration_text(stored.stop_s)}"
-            yield "read every file again, and copy the changes"
+        yield from _copy_lines(stored, services)
     if stored.on_swarm and transfer.target_id not in ("", transfer.source_id):
-        yield f"pin {volumes} to node {transfer.target}"
+        yield f"pin {_volumes_text(transfer)} to node {transfer.target}"
     if services:
         yield f"start {services}" + (f" on {transfer.target}" if transfer.target else "")
 
 
+def _restore_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
+    target = stored.transfer.target
+    for item in overwritten_items(stored):
+        if item.snapshot:
+            yield f"check that snapshot {item.snapshot[:ID_SHOWN]} can be read"
+    if services:
+        yield f"stop {services}"
+    yield from _save_lines(stored)
+    for item in stored.items:
+        if item.snapshot:
+            snapshot = f"snapshot {item.snapshot[:ID_SHOWN]} of {time_text(item.snapshot_s)}"
+            yield f"restore {snapshot} from repository {item.repository} into volume {item.volume} on {target}"
+
+
+def _copy_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
+    """The sentences of a backup or move, up to the last pass."""
+    transfer = stored.transfer
+    volumes = _volumes_text(transfer)
+    if TransferStep.CONSTRAIN in stored.steps:
+        yield f"pin {volumes} to node {transfer.source} first, which may restart its services"
+    yield from _save_lines(stored)
+    destination = f"repository {transfer.repository}"
+    if transfer.kind is MOVE:
+        destination = f"{transfer.target} through {destination}"
+    yield f"copy {volumes} from {transfer.source} to {destination}" + (f" while {services} runs" if services else "")
+    if services:
+        yield f"stop {services} for at most {duration_text(stored.stop_s)}"
+        yield "read every file again, and copy the changes"
+
+
+def _save_lines(stored: StoredTransfer) -> Iterator[str]:
+    if TransferStep.SAVE in stored.steps:
+        for item in overwritten_items(stored):
+            yield f"save the present data of {item.volume} on {stored.transfer.target}, and read it back"
+
+
+def _volumes_text(transfer: Transfer) -> str:
+    noun = "volumes" if len(transfer.volumes) > 1 else "volume"
+    return f"{noun} {', '.join(transfer.volumes)}"
+
+
+def overwritten_items(stored: StoredTransfer) -> list[TransferItem]:
+    """The items whose target has data that matters, or may have."""
+    return [item for item in stored.items if item.must_save and is_worth_saving(stored, item)]
+
+
 def _losses(stored: StoredTransfer) -> Iterator[str]:
-    for one in stored.items if stored.transfer.kind is RESTORE else ():
-        volume = one.volume
-        since = time_text(one.snapshot_s)
-        target = stored.target_of(one)[1]
-        has_backup = one.snapshot or one.is_dump
-        if has_backup and one.must_save and TransferStep.SAVE not in stored.steps:
+    """The consequences of a restore to which the user must agree. A backup or move loses nothing."""
+    if stored.transfer.kind is not RESTORE:
+        return
+    for item in stored.items:
+        volume = item.volume
+        since = time_text(item.snapshot_s)
+        target = stored.target_of(item)[1]
+        has_backup = item.snapshot or item.is_dump
+        if has_backup and item.must_save and TransferStep.SAVE not in stored.steps:
             yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
-        if one.awaits:
+        if item.awaits:
             yield f"volume {volume} goes to {target} without its data"
         elif not has_backup:
-            copy = "its old copy" if one.must_save else "an empty volume"
+            copy = "its old copy" if item.must_save else "an empty volume"
             yield f"volume {volume} has no backup, and its services will run on {copy} on {target}"
-        elif not is_live(stored, one):
-            yield f"volume {volume} returns to its state of {since}, without the newer data on {one.home}"
-        elif one.must_save:
+        elif not writes_live_copy(stored, item):
+            yield f"volume {volume} returns to its state of {since}, without the newer data on {item.home}"
+        elif item.must_save:
             yield f"the data of volume {volume} on {target} is replaced by that of {since}"
 
 
 def _notes(stored: StoredTransfer, observed: TransferObservation) -> Iterator[str]:
+    """The plan's remarks on writers that go on, on what the transfer waits for, and on old copies."""
     transfer = stored.transfer
-    writers = [one.name for one in observed.users if one.is_up]
-    if writers and TransferStep.STOP not in stored.steps and not transfer.stack:
+    will_stop = TransferStep.STOP in stored.steps
+    writers = [user.name for user in observed.users if user.is_up]
+    if writers and not will_stop and not transfer.stack:
         yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
-    if busy := [one.name for one in observed.users if one.is_busy]:
+    if busy := [user.name for user in observed.users if user.is_busy]:
         yield f"it first waits until {listing(busy)} has ended"
-    if TransferStep.STOP in stored.steps and transfer.kind is not RESTORE:
-        yield from (f"it first waits for the release of {one.name}" for one in observed.users if one.is_releasing)
-    for one in stored.items:
-        if transfer.kind is MOVE and one.must_save and is_worth_saving(stored, one):
-            yield f"{transfer.target} may have an old copy of volume {one.volume}. It is saved, and then replaced"
-        if stored.target_of(one)[0] not in ("", one.home_id) and one.home_id in observed.nodes:
+    if will_stop and transfer.kind is not RESTORE:
+        yield from (f"it first waits for the release of {user.name}" for user in observed.users if user.is_releasing)
+    for item in stored.items:
+        if transfer.kind is MOVE and item.must_save and is_worth_saving(stored, item):
+            yield f"{transfer.target} may have an old copy of volume {item.volume}. It is saved, and then replaced"
+        leaves_home = stored.target_of(item)[0] not in ("", item.home_id)
+        if leaves_home and item.home_id in observed.nodes:
             yield (
-                f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`, or until a group removes "
+                f"the old copy stays until `skep volume rm {item.volume} --node {item.home}`, or until a group removes "
                 f"its machine. A group waits until the services have run for {duration_text(TRIAL_S)}"
             )

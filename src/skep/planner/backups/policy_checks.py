@@ -19,11 +19,11 @@ from skep.planner.volumes.pins import pinned_by
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
-    """A cluster after the request.
+    """A cluster as it would be after the request that brings the policies.
 
     specs: all its workloads.
     engines: the number of its plain Engines, or 0 for a Swarm.
-    sites: those of the request's volumes, as far as they are known.
+    sites: where the request's volumes are, as far as that is known.
     refusal: why it has no backups at all, if so.
     """
 
@@ -42,14 +42,14 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
     for index, mount in enumerate(spec.mounts):
         if (policy := mount.backup) is None:
             continue
-        path, to = (f"volumes.{mount.source}.x-skep.backup", "to") if spec.stack else (f"Mounts[{index}].Backup", "To")
+        path = f"volumes.{mount.source}.x-skep.backup" if spec.stack else f"Mounts[{index}].Backup"
         if policy.to not in repositories:
-            yield repository_fault(policy.to, repositories, f"{path}.{to}")
+            yield repository_fault(policy.to, repositories, f"{path}.to" if spec.stack else f"{path}.To")
         if policy.timezone and not policy.schedule and not spec.stack:
             yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
-        if why := cluster.refusal or why_unsuited(mount) or _scattered(mount.source, cluster):
+        if why := cluster.refusal or why_unsuited(mount) or _why_scattered(mount.source, cluster):
             yield Fault(f"skep cannot back up this volume: {why}", path)
-        elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
+        elif other := next((peer for peer in cluster.specs if _has_other_policy(peer, mount)), None):
             yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
 
 
@@ -68,13 +68,18 @@ def access_fault(repository: Repository, cluster: str, secrets: Collection[str],
     """What a Swarm with these secrets and networks lacks to reach the repository, or ""."""
     if not repository.secrets:
         return f"cluster {cluster} is a Swarm: add `secrets` to [repositories.{repository.name}]"
-    names = sorted({*repository.secrets.values()}.difference(secrets))
-    missing = [f"secret {one}" for one in names]
-    missing += [f"network {repository.network}"] if repository.network and repository.network not in networks else []
+    missing_secrets = sorted({*repository.secrets.values()}.difference(secrets))
+    missing = [f"secret {name}" for name in missing_secrets]
+    if repository.network and repository.network not in networks:
+        missing.append(f"network {repository.network}")
     if not missing:
         return ""
-    advice = f". Run `docker secret create {names[0]} FILE` on a manager" if names else ""
-    advice = ". Run `skep install`" if names and repository.is_installed else advice
+    if not missing_secrets:
+        advice = ""
+    elif repository.is_installed:
+        advice = ". Run `skep install`"
+    else:
+        advice = f". Run `docker secret create {missing_secrets[0]} FILE` on a manager"
     return f"repository {repository.name} needs {' and '.join(missing)}, which cluster {cluster} does not have{advice}"
 
 
@@ -86,26 +91,29 @@ def why_unsuited(mount: Mount) -> str:
     return reason.text if (reason := unsuited(mount)) else ""
 
 
-def _scattered(volume: str, cluster: ClusterFacts) -> str:
-    """Why the volume has no single copy."""
+def _why_scattered(volume: str, cluster: ClusterFacts) -> str:
+    """Why the volume has no single copy that could be backed up, or ""."""
     site = cluster.sites.get(volume)
-    if site and site.pin and site.pin.exempt:
-        return (
-            "its data is not on a node's disk" if site.pin.exempt == "remote" else "several nodes have their own copy"
-        )
-    is_pinned = bool(site and site.pin and site.pin.labelled) or any(volume in pinned_by(one) for one in cluster.specs)
-    for spec in cluster.specs if cluster.engines != 1 else ():
-        is_spread = spec.mode == "global" or (spec.count > 1 and (bool(cluster.engines) or not is_pinned))
+    pin = site.pin if site else None
+    if pin and pin.exempt:
+        return "its data is not on a node's disk" if pin.exempt == "remote" else "several nodes have their own copy"
+    if cluster.engines == 1:  # all replicas share its copy
+        return ""
+    is_pinned = bool(pin and pin.labelled) or any(volume in pinned_by(spec) for spec in cluster.specs)
+    keeps_replicas_together = is_pinned and not cluster.engines  # only a Swarm has pins
+    for spec in cluster.specs:
+        is_spread = spec.mode == "global" or (spec.count > 1 and not keeps_replicas_together)
         if is_spread and volume in writer_of(spec).sources:
             return f"{spec.name} has several replicas, and each node has its own copy"
     return ""
 
 
-def _differs(spec: WorkloadSpec, mount: Mount) -> bool:
-    return any(one.source == mount.source and one.backup not in (None, mount.backup) for one in spec.mounts)
+def _has_other_policy(spec: WorkloadSpec, mount: Mount) -> bool:
+    return any(own.source == mount.source and own.backup not in (None, mount.backup) for own in spec.mounts)
 
 
 def _owner(other: WorkloadSpec, spec: WorkloadSpec) -> str:
+    """Name the place where the user finds the `other` workload's policy."""
     if other.stack and spec.stack and other.stack.stack == spec.stack.stack:
         return f"service {other.name}, which --prune removes"
     return f"stack {other.stack.stack}" if other.stack else f"workload {other.name}"
@@ -114,7 +122,9 @@ def _owner(other: WorkloadSpec, spec: WorkloadSpec) -> str:
 # --- Plans
 
 
-class _Promise(NamedTuple):
+class _VolumeBackups(NamedTuple):
+    """A volume's policy, and the services that each of its backups `stops`."""
+
     policy: BackupPolicy
     stops: tuple[str, ...]
 
@@ -130,25 +140,26 @@ def policy_notes(
 
     `members` belong to a stack's set afterwards.
     """
-    old = _promises(before)
-    new = _promises(after)
+    old = _backups_by_volume(before)
+    new = _backups_by_volume(after)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
-            workload_state = "joins its stack's set" if volume in members else "is no longer backed up"
-            yield f"volume {volume} {workload_state}. Its snapshots stay in repository {old[volume].policy.to}"
+            change = "joins its stack's set" if volume in members else "is no longer backed up"
+            yield f"volume {volume} {change}. Its snapshots stay in repository {old[volume].policy.to}"
         elif new.get(volume) != old.get(volume):
-            yield _described(volume, new[volume], now_s)
+            yield _backups_text(volume, new[volume], now_s)
 
 
-def _promises(specs: Sequence[WorkloadSpec]) -> dict[str, _Promise]:
+def _backups_by_volume(specs: Sequence[WorkloadSpec]) -> dict[str, _VolumeBackups]:
     policies = backup_policies(specs)
-    writers = sorted(map(writer_of, specs), key=lambda one: one.name) if policies else []
-    return {
-        volume: _Promise(
-            policy, tuple(w.name for w in writers if policy.while_ == "stopped" and volume in w.sources and not w.once)
-        )
-        for volume, policy in policies.items()
-    }
+    writers = sorted(map(writer_of, specs), key=lambda writer: writer.name) if policies else []
+
+    def stopped_for(volume: str, policy: BackupPolicy) -> tuple[str, ...]:
+        if policy.while_ != "stopped":
+            return ()
+        return tuple(writer.name for writer in writers if volume in writer.sources and not writer.once)
+
+    return {volume: _VolumeBackups(policy, stopped_for(volume, policy)) for volume, policy in policies.items()}
 
 
 def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
@@ -162,12 +173,15 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 
     text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
     if isinstance(policy, StackPolicy):
-        text += "; a backup precedes each release" * policy.before_release + f"; drills run {when(policy.drill)}"
+        if policy.before_release:
+            text += "; a backup precedes each release"
+        text += f"; drills run {when(policy.drill)}"
     return text
 
 
-def _described(volume: str, promise: _Promise, now_s: float) -> str:
-    policy, stops = promise
+def _backups_text(volume: str, backups: _VolumeBackups, now_s: float) -> str:
+    """Describe a volume's backups in a plan: where and when they go, their outage, and which are kept."""
+    policy, stops = backups
     when = due_text(policy.schedule, policy.timezone, f"skep volume backup {volume}", now_s)
     outage = "No service stops for it"
     if stops:
@@ -179,7 +193,7 @@ def _described(volume: str, promise: _Promise, now_s: float) -> str:
 
 
 def due_text(schedule: str, timezone: str, command: str, now_s: float) -> str:
-    """The next due times, or the command if there are none."""
+    """Say when a schedule is next due, or else that only the command starts it."""
     due_s = first_due_times_s(schedule, timezone, now_s) if schedule else ()
     return f"next at {', then '.join(map(time_text, due_s))}" if due_s else f"only by `{command}`"
 
@@ -192,4 +206,4 @@ def kept_text(keep: Keep | None) -> str:
 
 
 def _rules(keep: Keep) -> str:
-    return ", ".join(f"{one.name} {count}" for one in fields(keep) if (count := getattr(keep, one.name)))
+    return ", ".join(f"{rule.name} {count}" for rule in fields(keep) if (count := getattr(keep, rule.name)))

@@ -16,9 +16,9 @@ from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 
+# The kinds of these problems.
 VOLUME = "volume"
 REPOSITORY = "repository"
-"""The kinds of these problems."""
 
 SHOWN_S = DAY_S
 """How long a failure is a problem if no policy asks for a success, and the services were not harmed."""
@@ -27,6 +27,7 @@ LOCKED_S = 3600.0
 """A lock is a problem after this long. It may be another cluster's, and a stale one is removed after 30 minutes."""
 
 _SUCCESSES = {Chore.CHECK: ("Checked", "the check found no errors"), Chore.PRUNE: ("Pruned", "unused data was deleted")}
+"""The reason and message of the event for a chore that has succeeded."""
 
 
 # --- Volumes
@@ -37,10 +38,11 @@ def volume_problems(
 ) -> list[ProblemView]:
     """The problems of one volume. `since_s` is when it got its schedule."""
     found = (_damage(record) or _failed_change(record, now_s), _backup_problem(record, policy, since_s, now_s))
-    return [one for one in found if one]
+    return [problem for problem in found if problem]
 
 
 def _on_volume(record: TransferRecord, topic: str, reason: str, cause: str, advice: str) -> ProblemView:
+    """Build a volume's problem. Problems with the same `topic` have the same ID, so one replaces the other."""
     cluster = record.cluster
     volume = record.volume
     return ProblemView(
@@ -66,8 +68,8 @@ def _damage(record: TransferRecord) -> ProblemView | None:
 
 
 def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
-    """The last move or restore, if it has failed. A user may have started it without waiting."""
-    last = next((one for one in record.transfers if one.kind is not TransferKind.BACKUP), None)
+    """The problem of the last move or restore, if it has failed. A user may have started it without waiting."""
+    last = next((transfer for transfer in record.transfers if transfer.kind is not TransferKind.BACKUP), None)
     if last is None or last.stack or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
         return None
     what = f"move to node {last.target}" if last.kind is TransferKind.MOVE and last.target else last.kind
@@ -83,7 +85,7 @@ def _is_recent(transfer: Transfer, now_s: float) -> bool:
 def _backup_problem(
     record: TransferRecord, policy: BackupPolicy | None, since_s: float, now_s: float
 ) -> ProblemView | None:
-    """A failure explains why a backup is overdue, so a volume has one of the two."""
+    """The problem of a failed or an overdue backup. A failure explains why one is overdue, so it comes first."""
     good = record.last_good
     failures = failed_backups(record)
     last = f"the last good one is from {time_text(taken_s(good))}" if good else "it has no good one"
@@ -94,9 +96,11 @@ def _backup_problem(
         problem = _on_volume(record, "Backup", "BackupFailed", f"its last backup failed; {last}", advice)
         return replace(problem, error=failures[0].error, since_s=failures[-1].ended_s)
     if policy and policy.schedule and now_s >= (late_s := overdue_s(_recurrence(record, policy, since_s))):
-        passed = (one for one in record.transfers[:1] if one.state in (TransferState.MISSED, TransferState.SKIPPED))
+        passed = (
+            newest for newest in record.transfers[:1] if newest.state in (TransferState.MISSED, TransferState.SKIPPED)
+        )
         problem = _on_volume(record, "Backup", "BackupOverdue", f"its backup is overdue; {last}", advice)
-        return replace(problem, error=next((one.error or one.message for one in passed), ""), since_s=late_s)
+        return replace(problem, error=next((newest.error or newest.message for newest in passed), ""), since_s=late_s)
     return None
 
 
@@ -104,15 +108,16 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
     """The backups that have failed since the last good one, newest first. Those of its stack are the stack's."""
     good = record.last_good or record.lost_backup
     transfers = record.transfers
-    if good and any(one.id == good.id for one in transfers):
-        transfers = tuple(takewhile(lambda one: one.id != good.id, transfers))
+    if good and any(transfer.id == good.id for transfer in transfers):
+        transfers = tuple(takewhile(lambda transfer: transfer.id != good.id, transfers))
     elif good:  # it is a move that is stored with another volume
-        transfers = tuple(one for one in transfers if one.created_s > good.created_s)
+        transfers = tuple(transfer for transfer in transfers if transfer.created_s > good.created_s)
     own = (transfer for transfer in transfers if transfer.kind is TransferKind.BACKUP and not transfer.stack)
     return [backup for backup in own if backup.state is TransferState.FAILED]
 
 
 def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:
+    """The facts from which it follows when the volume's next backup is overdue."""
     last = record.last_good or record.lost_backup
     base_s = max(since_s, record.excused_s, taken_s(last) if last else 0.0)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
@@ -121,7 +126,7 @@ def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) ->
 
 
 def taken_s(backup: Transfer) -> float:
-    """The time of a backup's data. Its node's clock counts only within the backup's own times."""
+    """The wall time of a backup's data. Its node's clock may be wrong, so it is kept within the backup's times."""
     return min(backup.ended_s, max(backup.created_s, backup.snapshot_s))
 
 
@@ -129,7 +134,7 @@ def taken_s(backup: Transfer) -> float:
 
 
 def part_backups(backup: StackTransfer) -> list[Transfer]:
-    """A stack's last good backup, as a backup of each of its volumes."""
+    """Present a stack's last good backup as a backup of each of its volumes."""
     bare = Transfer(backup.id, TransferKind.BACKUP, "", backup.cluster, backup.repository, TransferState.SUCCEEDED)
     timed = replace(bare, stack=backup.stack, snapshot_s=backup.set_s, ended_s=backup.ended_s)
     return [replace(timed, volume=part.volume, source_id=part.node_id) for part in backup.parts]
@@ -139,15 +144,16 @@ def with_backups(
     problem: ProblemView, volumes: Sequence[str], good: Mapping[str, Transfer], now_s: float
 ) -> ProblemView:
     """Add to the advice how old the last backups of these volumes are, and how to restore them."""
-    saved = [one for one in volumes if one in good]
-    unsaved = [one for one in volumes if one not in good]
+    saved = [volume for volume in volumes if volume in good]
+    unsaved = [volume for volume in volumes if volume not in good]
     sentences = [problem.advice] if problem.advice else []
     if saved:
-        ages = [f"{one} is {age_text(now_s - taken_s(good[one]))} old" for one in saved[:NAMES_SHOWN]]
-        more = "; see `skep volume ls` for the others" if saved[NAMES_SHOWN:] else ""
+        ages = [f"{volume} is {age_text(now_s - taken_s(good[volume]))} old" for volume in saved[:NAMES_SHOWN]]
+        more = "; see `skep volume ls` for the others" if len(saved) > NAMES_SHOWN else ""
         singles = [volume for volume in saved if not good[volume].stack]
         ways = [f"stack restore {stack}" for stack in sorted({good[volume].stack for volume in saved} - {""})]
-        ways += [f"volume restore {'VOLUME' if singles[1:] else volume}" for volume in singles[:1]]
+        if singles:
+            ways.append(f"volume restore {'VOLUME' if len(singles) > 1 else singles[0]}")
         commands = " and ".join(f"`skep {way} --node NODE`" for way in ways)
         sentences.append(f"The last backup of {', of '.join(ages)}{more}. To restore it elsewhere: {commands}.")
     if unsaved:
@@ -159,23 +165,30 @@ def with_backups(
 
 
 def repository_problems(record: UpkeepRecord) -> list[ProblemView]:
-    """One problem for the checks, and one for retention and pruning together."""
-    told = [one for one in record.setbacks if one.cause is not Cause.LOCKED or one.at_s - one.since_s >= LOCKED_S]
-    told = [setback for setback in told if not (record.losses and setback.cause is Cause.NO_REPOSITORY)]
-    problems = []
+    """The problems of a repository's upkeep: one for the checks, and one for retention and pruning together."""
     if record.is_damaged:
-        problems.append(_damaged(record))
-    elif checks := [one for one in told if one.chore is Chore.CHECK]:
+        return [_damaged(record)]
+    setbacks = [setback for setback in record.setbacks if _is_worth_reporting(record, setback)]
+    problems = []
+    if checks := [setback for setback in setbacks if setback.chore is Chore.CHECK]:
         problems.append(_on_repository(record, "Check", "CheckFailed", "skep cannot check it", checks[0]))
-    if (others := [one for one in told if one.chore is not Chore.CHECK]) and not record.is_damaged:
-        volumes = listing(sorted(one.subject.rpartition("/")[2] for one in others if one.subject))
+    if others := [setback for setback in setbacks if setback.chore is not Chore.CHECK]:
+        volumes = listing(sorted(setback.subject.rpartition("/")[2] for setback in others if setback.subject))
         cause = f"skep cannot remove the old backups of {volumes}" if volumes else "skep cannot delete its unused data"
-        first = min(others, key=lambda one: one.since_s)
+        first = min(others, key=lambda setback: setback.since_s)
         problems.append(_on_repository(record, "Retention", "RetentionFailed", cause, first))
     return problems
 
 
+def _is_worth_reporting(record: UpkeepRecord, setback: Setback) -> bool:
+    """False for a lock that may still go away, and for a missing repository whose loss is a problem already."""
+    if setback.cause is Cause.LOCKED:
+        return setback.at_s - setback.since_s >= LOCKED_S
+    return not (record.losses and setback.cause is Cause.NO_REPOSITORY)
+
+
 def _on_repository(record: UpkeepRecord, topic: str, reason: str, cause: str, setback: Setback | None) -> ProblemView:
+    """Build the problem of a repository whose upkeep skep retries by itself."""
     return ProblemView(
         id=f"{REPOSITORY}/{record.name}/{topic}",
         attention=Attention.UNDER_WAY,
@@ -206,7 +219,12 @@ def _damaged(record: UpkeepRecord) -> ProblemView:
 def loss_problems(
     record: UpkeepRecord, volumes: Sequence[str], now_s: float, stacks: Sequence[str] = ()
 ) -> list[ProblemView]:
-    """`volumes` and `stacks` have a policy with this repository, and no backup since its loss."""
+    """The problem of a repository that was emptied or replaced, if it was.
+
+    `volumes` and `stacks` have a policy with this repository, and no backup since its loss. The problem lasts as long
+    as
+    there are any, and at least a day.
+    """
     since_s = max((loss.at_s for loss in record.losses.values()), default=None)
     if since_s is None or not (volumes or stacks or abs(now_s - since_s) < SHOWN_S):
         return []

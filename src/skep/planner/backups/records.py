@@ -1,7 +1,12 @@
-"""Keeps the document of a volume: its transfers, its old copies, and the mark of a half-restored copy."""
+"""Updates the stored document of a volume, and derives from such documents which workloads must not run.
 
+A document has the volume's transfers, its *old copies* on nodes that its pin no longer names, and its *damage*: the
+message that its live copy is half-restored. Damage outlasts the transfer, and keeps the volume's services stopped.
+"""
+
+import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.durations import duration_text
@@ -19,102 +24,132 @@ from skep.model.transfers import (
 )
 from skep.planner.backups.observation import guarded_volumes, will_start
 from skep.planner.backups.reports import ID_SHOWN, subject_of, undo_commands
-from skep.planner.backups.steps import is_live
+from skep.planner.backups.safeguards import writes_live_copy
 
 KEPT = 10
-"""Ended transfers of each kind and state that a volume's history keeps."""
+"""The number of ended transfers of each kind and state that a volume's history keeps."""
 
 
 def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTransfers:
     """Add a transfer, and drop the oldest ones that have no job left."""
-    seen: Counter[object] = Counter()
+    counts: Counter[object] = Counter()
     kept = []
-    for one in (new, *document.transfers):
-        seen[sort := (one.transfer.kind, one.transfer.state, one.transfer.stack)] += 1
-        if seen[sort] <= KEPT or one.spent:
-            kept.append(one)
+    for stored in (new, *document.transfers):
+        category = (stored.transfer.kind, stored.transfer.state, stored.transfer.stack)
+        counts[category] += 1
+        if counts[category] <= KEPT or stored.spent:
+            kept.append(stored)
     return replace(document, transfers=tuple(kept), last_due_s=max(document.last_due_s, new.transfer.due_s))
 
 
-def noted(stored: StoredTransfer, cargo: TransferItem, document: StoredTransfers) -> StoredTransfers:
-    """The document of one of an active transfer's volumes, with all that follows from the transfer's state."""
-    transfer = stored.transfer
-    target_id, target = stored.target_of(cargo)
-    if cargo.fill == "partial" and is_live(stored, cargo):
-        if not document.damage:
+def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
+    """Bring the document of one of an active transfer's volumes up to the transfer's state. This can be repeated.
+
+    The driver stores it before it acts on that state, so the damage is on record before a job writes.
+    """
+    document = _with_copy_state(stored, item, document)
+    if stored.transfer.step is TransferStep.DONE:
+        document = _with_result(stored.transfer, item, document)
+    return document
+
+
+def _with_copy_state(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
+    """Note the damage or the old copy that follows from the state of the target's copy."""
+    target_id, target = stored.target_of(item)
+    if item.fill == "partial" and writes_live_copy(stored, item):
+        if not document.damage:  # an earlier message stays, since it names the snapshot of the last whole data
             dependants = tuple(dependant.name for dependant in stored.dependants)
-            document = replace(document, damage=_damage(stored, cargo), dependants=dependants)
-    elif cargo.fill == "partial":
-        document = with_old_copy(document, OldCopy(target, target_id, transfer.created_s, False))
-    elif cargo.fill == "undone":
+            document = replace(document, damage=_damage_text(stored, item), dependants=dependants)
+    elif item.fill == "partial":
+        document = with_old_copy(document, OldCopy(target, target_id, stored.transfer.created_s, is_whole=False))
+    elif item.fill == "undone":
         document = replace(document, damage="")
-    elif cargo.fill == "pinned":
-        document = pinned(document, target_id, OldCopy(cargo.home, cargo.home_id, stored.halted_s))
-        if cargo.awaits:
-            way_past = f"To start without it, run `skep volume pin {cargo.volume} --force`"
-            document = replace(document, damage=f"{unloaded(cargo)}. {way_past}", dependants=())
-    if transfer.step is not TransferStep.DONE:
+    elif item.fill == "pinned":
+        document = pinned(document, target_id, OldCopy(item.home, item.home_id, stored.halted_s))
+        if item.awaits:
+            advice = f"To start without it, run `skep volume pin {item.volume} --force`"
+            document = replace(document, damage=f"{awaits_dump_text(item)}. {advice}", dependants=())
+    return document
+
+
+def _with_result(transfer: Transfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
+    """Note the volume's size and its last good backup, at the end of a transfer."""
+    is_size_of_live_copy = item.fill == "pinned" or transfer.kind is not TransferKind.RESTORE
+    if item.size_bytes is not None and is_size_of_live_copy:
+        document = replace(document, size_bytes=item.size_bytes)
+    # The transfer's state does not decide: a move confirms its snapshot even if the services fail to start.
+    if not item.is_confirmed:
         return document
-    if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
-        document = replace(document, size_bytes=cargo.size_bytes)
-    if not cargo.is_confirmed:  # a move confirms its snapshot even if the services fail to start
-        return document
-    good = replace(transfer, state=TransferState.SUCCEEDED, volume=cargo.volume, size_bytes=cargo.size_bytes)
-    good = replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s)
+    good = replace(
+        transfer,
+        state=TransferState.SUCCEEDED,
+        volume=item.volume,
+        size_bytes=item.size_bytes,
+        snapshot=item.snapshot,
+        snapshot_s=item.snapshot_s,
+    )
     return replace(document, last_good=good, lost_with="")
 
 
-def unloaded(cargo: TransferItem) -> str:
+def awaits_dump_text(item: TransferItem) -> str:
     """Say that a volume waits for its dump."""
-    return f"the data of {cargo.volume} is in a dump, so its services stay stopped until you run {cargo.awaits}"
+    return f"the data of {item.volume} is in a dump, so its services stay stopped until you run {item.awaits}"
 
 
-def _damage(stored: StoredTransfer, cargo: TransferItem) -> str:
+def _damage_text(stored: StoredTransfer, item: TransferItem) -> str:
+    """Say that a volume is half-restored, with the commands that finish the restore, undo it, or accept the copy."""
     transfer = stored.transfer
-    volume = cargo.volume
-    again = (
-        f"skep volume restore {transfer.volume} --as {volume}" if transfer.as_name else f"skep volume restore {volume}"
-    )
-    again += f" --from {cargo.repository or transfer.repository} --at {cargo.snapshot[:ID_SHOWN]}"
-    back = f"`skep volume restore {volume} --from {transfer.repository} --at {cargo.saved[:ID_SHOWN]} --yes`"
+    volume = item.volume
     if transfer.stack:
-        again = f"skep stack restore {transfer.stack}"
-        again += f" --at {stored.set_id} --from {transfer.repository}" if stored.set_id else ""
-        back = f"`{' && '.join(undo_commands(stored))}`"
+        repeat = f"skep stack restore {transfer.stack}"
+        if stored.set_id:
+            repeat += f" --at {stored.set_id} --from {transfer.repository}"
+        undo = " && ".join(undo_commands(stored))
+    else:
+        names = f"{transfer.volume} --as {volume}" if transfer.as_name else volume
+        repository = item.repository or transfer.repository
+        repeat = f"skep volume restore {names} --from {repository} --at {item.snapshot[:ID_SHOWN]}"
+        undo = f"skep volume restore {volume} --from {transfer.repository} --at {item.saved[:ID_SHOWN]} --yes"
+    or_undo = f", or return to the earlier data with `{undo}`" if item.saved else ""
     return (
-        f"a restore has left volume {volume} on {stored.target_of(cargo)[1]} incomplete, so no service starts on it. "
-        f"Run `{again} --yes` again"
-        + (f", or return to the earlier data with {back}" if cargo.saved else "")
-        + f". To use the copy as it is, run `skep volume pin {volume} --force`"
+        f"a restore has left volume {volume} on {stored.target_of(item)[1]} incomplete, so no service starts on it. "
+        f"Run `{repeat} --yes` again{or_undo}. To use the copy as it is, run `skep volume pin {volume} --force`"
     )
+
+
+# --- Old copies
 
 
 def node_of(copy: OldCopy, nodes: Sequence[Node]) -> Node | None:
     """The node that has an old copy, among all of its Swarm. A machine that has joined again has a new ID."""
-    own = next((one for one in nodes if one.id == copy.node_id), None)
-    namesakes = [one for one in nodes if one.hostname == copy.node and one.state != "down"]
-    return namesakes[0] if len(namesakes) == 1 and (own is None or own.state == "down") else own
+    by_id = next((node for node in nodes if node.id == copy.node_id), None)
+    by_name = [node for node in nodes if node.hostname == copy.node and node.state != "down"]
+    has_rejoined = len(by_name) == 1 and (by_id is None or by_id.state == "down")
+    return by_name[0] if has_rejoined else by_id
 
 
 def old_copies_by_node(document: StoredTransfers, nodes: Sequence[Node]) -> dict[str, OldCopy]:
     """The old copies that are still in the Swarm, by the present ID of their node."""
-    return {node.id: one for one in document.old_copies if (node := node_of(one, nodes))}
+    return {node.id: copy for copy in document.old_copies if (node := node_of(copy, nodes))}
 
 
 def with_old_copy(document: StoredTransfers, copy: OldCopy) -> StoredTransfers:
     """Add an old copy, or replace that of its node."""
-    others = (one for one in document.old_copies if one.node_id != copy.node_id)
-    return replace(document, old_copies=tuple(sorted((*others, copy), key=lambda one: (one.node, one.node_id))))
+    others = (other for other in document.old_copies if other.node_id != copy.node_id)
+    return replace(document, old_copies=tuple(sorted((*others, copy), key=lambda other: (other.node, other.node_id))))
 
 
 def without_old_copy(document: StoredTransfers, node_id: str) -> StoredTransfers:
     """Forget the old copy on this node."""
-    return replace(document, old_copies=tuple(one for one in document.old_copies if one.node_id != node_id))
+    return replace(document, old_copies=tuple(copy for copy in document.old_copies if copy.node_id != node_id))
 
 
 def pinned(document: StoredTransfers, node_id: str, before: OldCopy) -> StoredTransfers:
-    """The document after the copy on this node has become the one that counts. `before` has no ID if there was none."""
-    known = {"", node_id, *(one.node_id for one in document.old_copies)}
+    """The document after the pin has moved to this node. That ends any damage.
+
+    `before` is the copy that the pin named until now, and becomes an old copy. It has no ID if there was none.
+    """
+    known = {"", node_id, *(copy.node_id for copy in document.old_copies)}
     if before.node_id not in known:
         document = with_old_copy(document, replace(before, is_whole=not document.damage))
     return replace(without_old_copy(document, node_id), damage="")
@@ -125,21 +160,25 @@ def pinned(document: StoredTransfers, node_id: str, before: OldCopy) -> StoredTr
 
 @dataclass(frozen=True, slots=True)
 class Halt:
-    """Why a workload is stopped although no user has stopped it. `deadline_s` is a wall time, or 0 for none."""
+    """A stop of a workload for the sake of its volumes, which no user has asked for.
+
+    deadline_s: the wall time at which it ends at the latest, or 0 for no limit.
+    """
 
     why: str
     deadline_s: float = 0.0
 
 
 def mounted(spec: WorkloadSpec, *, written: bool = False) -> frozenset[str]:
-    """The workload's named volumes, whatever their marks and options."""
-    mounts = (one for one in spec.mounts if one.type == "volume" and not (written and one.read_only))
-    return frozenset(one.source for one in mounts)
+    """The workload's named volumes, even disposable ones and those with options. `written` omits read-only ones."""
+    mounts = (mount for mount in spec.mounts if mount.type == "volume" and not (written and mount.read_only))
+    return frozenset(mount.source for mount in mounts)
 
 
 def disturbs(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
     """Whether the transfer must not run beside the workload's containers. Readers do not disturb a backup."""
-    return not mounted(spec, written=stored.transfer.kind is TransferKind.BACKUP).isdisjoint(guarded_volumes(stored))
+    volumes = mounted(spec, written=stored.transfer.kind is TransferKind.BACKUP)
+    return not volumes.isdisjoint(guarded_volumes(stored))
 
 
 def concerns(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
@@ -148,7 +187,11 @@ def concerns(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
 
 
 def _halts(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
-    return stored.is_halted != (spec.name in stored.queued) and concerns(stored, spec)
+    """Whether the transfer needs the workload stopped now."""
+    is_queued = spec.name in stored.queued
+    # During the stop, a queued workload still runs. After it, a queued one is still stopped.
+    is_stopped = not is_queued if stored.is_halted else is_queued
+    return is_stopped and concerns(stored, spec)
 
 
 def keeps_stopped(document: StoredTransfers, spec: WorkloadSpec) -> bool:
@@ -157,34 +200,47 @@ def keeps_stopped(document: StoredTransfers, spec: WorkloadSpec) -> bool:
 
 
 def halt_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Halt | None:
-    """The stop that the documents of its cluster's volumes ask of a workload."""
+    """The stop that the documents of its cluster's volumes ask of a workload, for a transfer or for damage."""
     if spec.mode == "replicated" and not spec.count:
         return None
     documents = list(documents)
-    halting = [one for each in documents for one in each.transfers if _halts(one, spec)]
+    halting = [stored for document in documents for stored in document.transfers if _halts(stored, spec)]
     if halting:
-        first = min(halting, key=lambda one: (not one.deadline_s, one.deadline_s))
-        limit = f", for at most {duration_text(first.stop_s)}" if first.deadline_s else ""
-        limit = limit if first.is_halted else ", until its dependencies are ready"
-        return Halt(f"stopped for {subject_of(first.transfer)}{limit}", first.deadline_s)
-    damaged = (one.volume for one in documents if keeps_stopped(one, spec))
-    return next((Halt(f"stopped because volume {volume} is not completely restored") for volume in damaged), None)
+        first = min(halting, key=lambda stored: stored.deadline_s or math.inf)
+        return Halt(f"stopped for {subject_of(first.transfer)}{_halt_limit_text(first)}", first.deadline_s)
+    for document in documents:
+        if keeps_stopped(document, spec):
+            return Halt(f"stopped because volume {document.volume} is not completely restored")
+    return None
+
+
+def _halt_limit_text(stored: StoredTransfer) -> str:
+    if not stored.is_halted:
+        return ", until its dependencies are ready"
+    return f", for at most {duration_text(stored.stop_s)}" if stored.deadline_s else ""
+
+
+def _active_for(spec: WorkloadSpec, document: StoredTransfers) -> Iterator[StoredTransfer]:
+    """The document's active transfers that concern the workload."""
+    return (stored for stored in document.transfers if stored.transfer.is_active and concerns(stored, spec))
 
 
 def stopper_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Transfer | None:
     """An active transfer that will stop the workload, or has yet to see it start again."""
-    active = (one for each in documents for one in each.transfers if one.transfer.is_active and concerns(one, spec))
-    return next((one.transfer for one in active if will_start(one)), None)
+    active = (stored for document in documents for stored in _active_for(spec, document))
+    return next((stored.transfer for stored in active if will_start(stored)), None)
 
 
 def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTransfers]) -> str:
-    """Why a run of the workload must not start now, or "". The transfer waits for runs that came before it."""
+    """Why a run of the workload, which was created at `created_s`, must not start now, or ""."""
     for document in documents:
-        for one in (one for one in document.transfers if one.transfer.is_active and concerns(one, spec)):
-            step = one.transfer.step
-            is_stopped = one.is_halted or spec.name in one.queued
-            if is_stopped or step is TransferStep.BACKUP or (step is TransferStep.WAIT and created_s > one.since_s):
-                return f"waiting for {subject_of(one.transfer)}"
+        for stored in _active_for(spec, document):
+            step = stored.transfer.step
+            is_stopped = stored.is_halted or spec.name in stored.queued
+            # The transfer waits for the runs that came before its WAIT, so only later ones may wait for it.
+            came_later = step is TransferStep.WAIT and created_s > stored.since_s
+            if is_stopped or step is TransferStep.BACKUP or came_later:
+                return f"waiting for {subject_of(stored.transfer)}"
         if keeps_stopped(document, spec):
             return f"waiting until volume {document.volume} is completely restored"
     return ""

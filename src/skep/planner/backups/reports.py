@@ -1,4 +1,4 @@
-"""The words for a transfer: the sentence of its step, and its events."""
+"""The texts about a transfer that users see: the sentence of its step, advice after a failure, and its events."""
 
 from skep.model.durations import duration_text
 from skep.model.restic import Cause
@@ -16,7 +16,7 @@ from skep.model.transfers import (
 from skep.planner.explain.object_problems import listing
 
 ID_SHOWN = 8
-"""Characters of a snapshot's ID, as restic shows them."""
+"""The number of characters of a snapshot's ID that are shown, as restic does."""
 
 EMPTY_SNAPSHOT = "the snapshot is empty. Check that the volume is mounted where the data is written"
 
@@ -48,20 +48,21 @@ _STEPS = {
 
 
 def describe_step(transfer: Transfer) -> str:
-    """What the present step does: `copying to offsite`."""
+    """Say what the present step does, such as `copying to offsite`."""
     services = listing(list(transfer.services)) or "its services"
     nodes = {"source": transfer.source, "target": transfer.target}
     return _STEPS[transfer.step].format(repository=transfer.repository, services=services, **nodes)
 
 
-def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
-    """Sentences to follow the error of a step that guards the target's data, or ""."""
+def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
+    """The sentences that follow the error of a step that guards the target's data, or "". They say how to go on."""
     intact = f". The data on {transfer.target} is untouched."
     if transfer.step is TransferStep.READ and cause is Cause.DAMAGED:
         if transfer.stack:
             return f"{intact} Choose another set with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
-    if transfer.step not in SAVING or cause not in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE):
+    prevents_saving = cause in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE)
+    if not (transfer.step in SAVING and prevents_saving):
         return ""
     if transfer.kind is TransferKind.MOVE:
         return f"{intact} To give that old copy up, run `skep volume rm {volume} --node {transfer.target}`"
@@ -72,30 +73,32 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
     """The commands that return a stack to the data that its restore has replaced. Empty if none of that is kept."""
     transfer = stored.transfer
     commands = []
-    for cargo in stored.items:
-        if cargo.home_id not in ("", cargo.target_id):
-            if cargo.fill == "pinned" and cargo.has_fallback:
-                commands.append(f"skep volume pin {cargo.volume} {cargo.home} --force")
-        elif cargo.saved and cargo.fill in ("partial", "pinned"):
-            saved = f"--from {transfer.repository} --at {cargo.saved[:ID_SHOWN]}"
-            commands.append(f"skep volume restore {cargo.volume} {saved} --yes --wait")
+    for item in stored.items:
+        has_changed_node = item.home_id not in ("", item.target_id)
+        if has_changed_node:  # the earlier data is still on the old node
+            if item.fill == "pinned" and item.has_fallback:
+                commands.append(f"skep volume pin {item.volume} {item.home} --force")
+        elif item.saved and item.fill in ("partial", "pinned"):
+            saved = f"--from {transfer.repository} --at {item.saved[:ID_SHOWN]}"
+            commands.append(f"skep volume restore {item.volume} {saved} --yes --wait")
     stack = transfer.stack
     return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack}") if commands else ()
 
 
 def noun_and_name(transfer: Transfer | StackTransfer | Reservation) -> tuple[str, str]:
-    """The word `stack` or `volume`, and its name."""
+    """What a transfer is about: the word `stack` or `volume`, and the name of that."""
     if isinstance(transfer, StackTransfer) or transfer.stack:
         return "stack", transfer.stack
     return "volume", transfer.volume
 
 
 def subject_of(transfer: Transfer | StackTransfer | Reservation) -> str:
-    """`the move of volume shop_data`, or `the backup of stack shop`."""
+    """Name a transfer in a sentence: `the move of volume shop_data`, or `the backup of stack shop`."""
     return f"the {transfer.kind} of {' '.join(noun_and_name(transfer))}"
 
 
 def _title(transfer: Transfer) -> str:
+    """The subject of a transfer, with where its data comes from and goes."""
     name = f" as {transfer.as_name}" if transfer.as_name else ""
     way = {
         TransferKind.BACKUP: f" to {transfer.repository}" if transfer.repository else "",
@@ -106,13 +109,13 @@ def _title(transfer: Transfer) -> str:
 
 
 def start_event(transfer: Transfer) -> tuple[str, str]:
-    """The reason and message."""
+    """The reason and message of the event for a transfer's start."""
     why = f": {transfer.why}" if transfer.why else ""
     return f"{transfer.kind.title()}Started", f"{_title(transfer)} was started by {transfer.who}{why}"
 
 
 def end_event(transfer: Transfer) -> tuple[str, str]:
-    """The reason and message."""
+    """The reason and message of the event for a transfer's end."""
     state = transfer.state
     facts = [transfer.error or transfer.message]
     if state is TransferState.SUCCEEDED:

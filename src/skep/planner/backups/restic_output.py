@@ -22,15 +22,19 @@ from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
 
 MESSAGE_MAX = 600
+"""The most characters of restic's errors that a message quotes."""
 
 TAIL = 40
-"""Lines that hold the last progress, or the last errors."""
+"""The number of lines at the end of a log that hold the last progress, or the last errors."""
 
 FAILED_RESTORE_TAIL = 10_000
-"""A restore goes on after damage, and ends with an error for each file that it has not created."""
+"""The same for a failed restore. That goes on after damage, and ends with an error for each file that it lacks."""
 
 OPENINGS_MAX = 5
-"""Failed attempts to open or lock a repository, which take about 15 s. restic itself would go on for 15 minutes."""
+"""A job is given up after this many failed attempts to open or lock its repository, which take about 15 s.
+
+restic itself would go on for 15 minutes.
+"""
 
 _INCOMPLETE_CODE = 3
 _CODES = {
@@ -57,7 +61,10 @@ _DAMAGE = re.compile(
     r"|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
 )
 _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: no such file or directory")
-"""A link whose target could not be read does not count: it may be in the snapshot without one."""
+"""The error for a file that was deleted during a backup.
+
+A link whose target could not be read does not count: it may be in the snapshot without one.
+"""
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
 _FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
 _ID = re.compile(r'\s*"id": "(\w+)"')
@@ -80,6 +87,7 @@ _HEADLINES = {
 }
 _LOCAL_HEADLINES = {Cause.DISK_FULL: "the disk of {node} is full", Cause.OTHER: "the copy failed on {node}"}
 _SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME)
+"""The causes whose headline needs no detail from restic."""
 
 
 def has_result(action: restic.Action) -> bool:
@@ -98,7 +106,9 @@ def lines_needed(action: restic.Action, end: Verdict) -> int | None:
 
 def lacks_only_deleted_files(action: restic.Action, end: Verdict, log: Sequence[LogLine]) -> bool:
     """Whether a backup that restic calls incomplete is good. A running service deletes its temporary files."""
-    records = (_record(line) for line in log if line.stderr) if _is_incomplete(action, end) else ()
+    if not _is_incomplete(action, end):
+        return False
+    records = (_record(line) for line in log if line.stderr)
     errors = [str(value_at(record, "error", "message")) for record in records if record.get("message_type") == "error"]
     return bool(errors) and all(map(_DELETED.fullmatch, errors))
 
@@ -121,18 +131,20 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     done = sum(number_at(status, name) for name in ("bytes_done", "bytes_restored", "bytes_skipped"))
     total = number_at(status, "total_bytes") + number_at(status, "bytes_skipped")  # restic leaves unchanged files out
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
-    detail = _public(_RETRY.split(retries[-1])[-1], repository) if retries else ""
+    detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     cause = None if done or total else _why_hopeless(retries)
-    return JobState(_failure(cause, order, node, detail) if cause else None, True, True, done, total, detail)
+    outcome = _failure(cause, order, node, detail) if cause else None
+    return JobState(outcome, may_run=True, has_started=True, done_bytes=done, total_bytes=total, detail=detail)
 
 
 def _why_hopeless(retries: Sequence[str]) -> Cause | None:
-    """A long job renews its lock under new names, so only the failures of a single lock count."""
+    """Why a job that restic keeps retrying should be given up, or None. `retries` are its lines about that."""
     if sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX:
         return Cause.UNREACHABLE
+    # A long job renews its lock under new names, so only the failures of a single lock count.
     lock = _FAILED_LOCK.match(retries[-1]) if retries else None
     if lock and sum(text.startswith(lock[0]) for text in retries) >= OPENINGS_MAX:
-        return _worded(retries[-1:]) or Cause.READ_ONLY
+        return _cause_by_wording(retries[-1:]) or Cause.READ_ONLY
     return None
 
 
@@ -145,20 +157,21 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return JobFailure(Cause.NODE_DOWN, end.message)
     if end.failure is RunFailure.NOT_STARTED:
         cause = Cause.NO_VOLUME if is_missing_volume(end.message) else Cause.NOT_STARTED
-        return _failure(cause, order, node, _public(end.message, repository))
+        return _failure(cause, order, node, _redacted(end.message, repository))
     if end.exit_code is None:
         return _failure(Cause.INTERRUPTED, order, node, end.message)
     errors = list(_errors(log[-TAIL:]))
     damage = list(filter(_DAMAGE.search, _errors(log)))
     codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
-    cause = codes.get(end.exit_code) or (Cause.DAMAGED if damage else _worded(errors)) or Cause.OTHER
+    cause_in_log = Cause.DAMAGED if damage else _cause_by_wording(errors)
+    cause = codes.get(end.exit_code) or cause_in_log or Cause.OTHER
     if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
         errors = damage[-1:]
-    told = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
-    return _failure(cause, order, node, _public("; ".join(told), repository))
+    quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
+    return _failure(cause, order, node, _redacted("; ".join(quoted), repository))
 
 
-def _worded(errors: Sequence[str]) -> Cause | None:
+def _cause_by_wording(errors: Sequence[str]) -> Cause | None:
     return next((cause for cause, words in _WORDS.items() if any(map(words.search, errors))), None)
 
 
@@ -169,14 +182,15 @@ def _failure(cause: Cause, order: Order, node: str, detail: str) -> JobFailure:
 
 
 def _errors(log: Sequence[LogLine]) -> Iterator[str]:
+    """The messages on a job's stderr, each as one line, whether restic has printed them as JSON or as text."""
     for line in (line for line in log if line.stderr):
         record = _record(line)
-        text = value_at(record, "error", "message") or record.get("message") if record else line.text
+        text = (value_at(record, "error", "message") or record.get("message")) if record else line.text
         if words := str(text or "").removeprefix("Fatal: ").split():
             yield " ".join(words)
 
 
-def _public(text: str, repository: Repository | None) -> str:
+def _redacted(text: str, repository: Repository | None) -> str:
     """The text without the repository's address and variables, because viewers and receivers of alerts get it."""
     text = re.sub(r"(\w+:)?\w+://[^\s\"]+", "…", text)
     text = re.sub(r"\b(dial tcp:?|lookup|read tcp|write tcp) (?!lookup)\S*[^\s:]", r"\1 …", text)
@@ -221,16 +235,27 @@ def sets_beside(outcome: Outcome, log: Sequence[LogLine]) -> tuple[BackupSet, ..
 
 
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
+    """Read the outcome from the log. Raises ValueError or KeyError if the log lacks it."""
     match order.action:
         case restic.Backup(volume, _, part_of, dump_of):
             summary = _last(log, "summary")
-            facts = time_of(summary["backup_start"]), order.cluster, origin, *sizes_of(summary)
-            return Snapshot(str(summary["snapshot_id"]), dump_of or volume, SnapshotKind.DRAFT, *facts, part_of=part_of)
+            return Snapshot(
+                str(summary["snapshot_id"]),
+                dump_of or volume,
+                SnapshotKind.DRAFT,
+                time_of(summary["backup_start"]),
+                order.cluster,
+                origin,
+                *sizes_of(summary),
+                part_of=part_of,
+            )
         case restic.Measure():
             return _space(object_at(_output(log)))
         case restic.Confirm(_, draft, kind):
-            made = (snapshot_of(object_at(one)) for one in list_at(_output(log)) if value_at(one, "original") == draft)
-            found = next((one for one in made if one and one.kind is kind), None)
+            # The confirmed snapshot has a new ID, and names the draft as its original.
+            entries = (entry for entry in list_at(_output(log)) if value_at(entry, "original") == draft)
+            made = (snapshot_of(object_at(entry)) for entry in entries)
+            found = next((snapshot for snapshot in made if snapshot and snapshot.kind is kind), None)
             return found or _failure(Cause.NO_SNAPSHOT, order, node, "")
         case restic.ListSnapshots() | restic.ListSets() | restic.Retain():
             return _visible(order.action, _listing(log, origin))
@@ -245,35 +270,40 @@ def _listing(log: Sequence[LogLine], origin: str = "") -> restic.Listing:
 
 
 def _visible(action: restic.Action, listing: restic.Listing) -> restic.Listing:
+    """Drop the readable sets from the listing of one volume. Without their other parts they would look incomplete."""
     if isinstance(action, restic.ListSnapshots) and action.volume:
         return replace(listing, sets=tuple(backup for backup in listing.sets if not backup.is_readable))
     return listing
 
 
 def _sealed(name: SetName, listing: restic.Listing, order: Order, node: str) -> Outcome:
+    """The set that a job has sealed, or a failure if the repository lacks any of its parts."""
     found = {backup.name: backup for backup in listing.sets if backup.origin == listing.origin}[name]
     detail = f"{node} finds none of {' and '.join(found.missing) or 'any volume'}"
     return found if found.is_whole else _failure(Cause.NO_SNAPSHOT, order, node, detail)
 
 
 def _space(found: JsonObject) -> restic.Space:
+    """Read the output of the script's `measure`. It has `entries` only if the volume exists."""
     free_bytes = number_at(found, "blocks") * number_at(found, "block")
     is_empty = not number_at(found, "entries")
     return restic.Space("entries" in found, is_empty, 0 if is_empty else number_at(found, "kib") * 1024, free_bytes)
 
 
 def _output(log: Sequence[LogLine]) -> Json:
-    """The one value that the job has printed. A log splits a long line."""
+    """The one JSON value that the job has printed. Its lines are joined, because a log splits a long one."""
     value: Json = json.loads("".join(line.text for line in log if not line.stderr))
     return value
 
 
 def _last(log: Sequence[LogLine], message_type: str) -> JsonObject:
+    """restic's last JSON message of this type, or an empty one."""
     records = (_record(line) for line in reversed(log))
     return next((record for record in records if record.get("message_type") == message_type), {})
 
 
 def _record(line: LogLine) -> JsonObject:
+    """The line as a JSON object, or an empty one if it is plain text."""
     with suppress(ValueError):
         return object_at(json.loads(line.text))
     return {}

@@ -30,10 +30,11 @@ from skep.planner.backups.restic_tags import (
 )
 from skep.planner.render.service_spec import if_set
 
+# The exit codes that SCRIPT adds. restic's own are below 13, and 130.
 NO_VOLUME_CODE = 20
 DISK_FULL_CODE = 28
-"""Exit codes of the script. restic's own are below 13, and 130."""
 
+# Paths in the job's container.
 _SECRETS = "/run/secrets"
 _LOCAL = "/repository"
 _SOURCE = "/source"
@@ -45,7 +46,7 @@ _FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
 _SSH_OPTIONS = {restic.SSH_KEY: "-oIdentityFile=", restic.SSH_KNOWN_HOSTS: "-oUserKnownHostsFile="}
 
 _LOG: Mapping[str, Json] = {"max-size": "64m", "max-file": "2"}
-"""The result is read from the log, whatever the engine's default driver is."""
+"""The options of the job's log. Its result is read from there, so it never uses the engine's default driver."""
 
 SCRIPT = f"""
 trap 'kill $! 2>/dev/null; wait; exit 130' TERM INT
@@ -90,7 +91,11 @@ code=$?
 [ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
 exit $code
 """
-"""For busybox. Users' text reaches it only as arguments and variables. A full disk also takes restic's message.
+"""The entrypoint of every job, for busybox's shell. Users' text reaches it only as arguments and variables.
+
+Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume` or `read`. If the repository
+is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and SKEP_IDENTIFY
+print the repository's ID. It checks for a full disk itself, because that also swallows restic's message.
 
 restic 0.18 replaces a file that has hard links by an empty one, and then writes only the parts that differed. So such
 files are removed before a restore, once a dry run has shown that the snapshot can be read.
@@ -102,8 +107,8 @@ rounded to a MiB, or the requests of a job that is stuck would count.
 
 
 @dataclass(frozen=True, slots=True)
-class Helper:
-    """The job of an order. `repository` is None for a measurement or a local copy.
+class JobInputs:
+    """The inputs from which the job of an order is built. `repository` is None for a measurement or a local copy.
 
     origin: the ID of the Swarm or plain Engine.
     has_volume: false if the order's volume is not to be mounted, because it is missing.
@@ -117,18 +122,18 @@ class Helper:
     has_volume: bool = True
 
 
-def service_body(helper: Helper, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
-    """The job on a Swarm. Like that of a run, it has no job mode."""
-    secrets = helper.repository.secrets if helper.repository else {}
+def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
+    """The spec of the service that runs a job on a Swarm. Like that of a run, it has no job mode."""
+    secrets = inputs.repository.secrets if inputs.repository else {}
     references: list[Json] = [
         {"SecretID": secret_ids[source], "SecretName": source, "File": _secret_file(variable)}
         for variable, source in secrets.items()
     ]
-    node = f"node.id=={helper.order.node}" if helper.order.node else "node.platform.os!=windows"
-    container = {**_container(helper, secrets, "Command", "Args"), "Mounts": _mounts(helper), "Secrets": references}
+    node = f"node.id=={inputs.order.node}" if inputs.order.node else "node.platform.os!=windows"
+    container = {**_container(inputs, secrets, "Command", "Args"), "Mounts": _mounts(inputs), "Secrets": references}
     return {
         "Name": name,
-        "Labels": helper.labels,
+        "Labels": inputs.labels,
         "Mode": {"Replicated": {"Replicas": 1}},
         "TaskTemplate": {
             "ContainerSpec": container,
@@ -141,44 +146,52 @@ def service_body(helper: Helper, name: str, secret_ids: Mapping[str, str], netwo
     }
 
 
-def container_body(helper: Helper) -> JsonObject:
-    """The job on a plain Engine."""
-    files, network = (helper.repository.files, helper.repository.network) if helper.repository else ({}, "")
+def container_body(inputs: JobInputs) -> JsonObject:
+    """The request for the container that runs a job on a plain Engine. Files on the host stand in for secrets."""
+    files = inputs.repository.files if inputs.repository else {}
+    network = inputs.repository.network if inputs.repository else ""
     bound: list[Json] = [
         {"Type": "bind", "Source": literal(path), "Target": f"{_SECRETS}/{variable}", "ReadOnly": True}
         for variable, path in files.items()
     ]
-    host: JsonObject = {"Mounts": [*_mounts(helper), *bound], "LogConfig": {"Type": "json-file", "Config": _LOG}}
-    return {**_container(helper, files, "Entrypoint", "Cmd"), "HostConfig": {**host, **if_set(NetworkMode=network)}}
+    host: JsonObject = {"Mounts": [*_mounts(inputs), *bound], "LogConfig": {"Type": "json-file", "Config": _LOG}}
+    return {**_container(inputs, files, "Entrypoint", "Cmd"), "HostConfig": {**host, **if_set(NetworkMode=network)}}
 
 
 def _secret_file(variable: str) -> Json:
     return {"Name": variable, "UID": "0", "GID": "0", "Mode": 0o400}
 
 
-def _container(helper: Helper, secrets: Mapping[str, str], entrypoint: str, arguments: str) -> JsonObject:
+def _container(inputs: JobInputs, secrets: Mapping[str, str], entrypoint: str, arguments: str) -> JsonObject:
+    """The fields that a service and a container share. `entrypoint` and `arguments` are the two keys that differ."""
     return {
-        "Image": helper.image,
-        "Labels": helper.labels,
-        "Hostname": _hostname(helper),
+        "Image": inputs.image,
+        "Labels": inputs.labels,
+        "Hostname": _hostname(inputs),
         "User": "0:0",
         entrypoint: ["sh", "-c", SCRIPT, "restic"],
-        arguments: _arguments(helper),
-        "Env": [f"{name}={literal(value)}" for name, value in _variables(helper, secrets).items()],
+        arguments: _arguments(inputs),
+        "Env": [f"{name}={literal(value)}" for name, value in _variables(inputs, secrets).items()],
         "Healthcheck": {"Test": ["NONE"]},
     }
 
 
-def _hostname(helper: Helper) -> str:
-    """restic takes a lock for stale if it has this host's name, and its process is not in this container."""
-    order = helper.order
+def _hostname(inputs: JobInputs) -> str:
+    """The job's host name, which the jobs of one lane on one node share.
+
+    restic takes a lock for stale if it has this host's name, and its process is not in this container. So a job can
+    remove
+    the lock of a killed one of its lane, and never that of a job that still runs.
+    """
+    order = inputs.order
     lane = order.lane if order.lane and order.node else order.name
-    return f"skep-{sha256(repr((helper.origin, order.node, lane)).encode()).hexdigest()[:24]}"
+    return f"skep-{sha256(repr((inputs.origin, order.node, lane)).encode()).hexdigest()[:24]}"
 
 
-def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
-    repository = helper.repository
-    action = helper.order.action
+def _variables(inputs: JobInputs, secrets: Mapping[str, str]) -> dict[str, str]:
+    """The job's environment, for restic and for SCRIPT. It names the secrets, and never has their content."""
+    repository = inputs.repository
+    action = inputs.order.action
     if repository is None:
         return {}
     files = {name: f"{_SECRETS}/{name}" for name in secrets if name.endswith(_FILE_VARIABLES)}
@@ -226,12 +239,13 @@ def read_volume(action: restic.Action) -> tuple[str, str] | None:
     return None
 
 
-def _mounts(helper: Helper) -> list[Json]:
+def _mounts(inputs: JobInputs) -> list[Json]:
+    """The job's mounts: restic's cache, the repository if it is a folder, and the volumes that it reads and writes."""
     mounts = [_volume(CACHE_VOLUME, "/cache")]
-    if helper.repository and helper.repository.folder:
-        mounts.append({"Type": "bind", "Source": literal(helper.repository.folder), "Target": _LOCAL})
-    action = helper.order.action
-    if helper.has_volume and (read := read_volume(action)):
+    if inputs.repository and inputs.repository.folder:
+        mounts.append({"Type": "bind", "Source": literal(inputs.repository.folder), "Target": _LOCAL})
+    action = inputs.order.action
+    if inputs.has_volume and (read := read_volume(action)):
         # Docker creates a missing volume, and only then reads its options. This one makes the creation fail.
         mounts.append({**_volume(*read, DriverConfig={"Options": {MUST_EXIST: "true"}}), "ReadOnly": True})
     if isinstance(action, restic.Restore | restic.CopyVolume):
@@ -242,25 +256,34 @@ def _mounts(helper: Helper) -> list[Json]:
 
 
 def _volume(name: str, target: str, **options: Json) -> JsonObject:
+    """The mount of a volume. `NoCopy` keeps Docker from filling an empty one with the image's files."""
     options = {"NoCopy": True, **if_set(**options)}
     return {"Type": "volume", "Source": literal(name), "Target": literal(target), "VolumeOptions": options}
 
 
-def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
-    action = helper.order.action
-    host = f"--host={helper.order.cluster}"
-    origin = ORIGIN_TAG + helper.origin
+def _kind_saved_by(backup: restic.Backup) -> SnapshotKind:
+    if backup.dump_of:
+        return SnapshotKind.DUMP
+    return SnapshotKind.PART if backup.part_of else SnapshotKind.DRAFT
+
+
+def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
+    """The arguments of SCRIPT for the order's action."""
+    action = inputs.order.action
+    host = f"--host={inputs.order.cluster}"
+    origin = ORIGIN_TAG + inputs.origin
 
     def own(volume: str, kind: SnapshotKind, *more: str) -> list[str]:
+        """The options that give a snapshot to this cluster and volume, or select only theirs."""
         return [host, f"--tag={','.join((KIND_TAGS[kind], VOLUME_TAG + volume, origin, *more))}"]
 
     match action:
         case restic.Init():
             return ["init"]
         case restic.Backup(volume, read_all, part_of, dump_of):
-            kind = SnapshotKind.DUMP if dump_of else SnapshotKind.PART if part_of else SnapshotKind.DRAFT
-            tags = own(dump_of or volume, kind, *(set_tags(part_of) if part_of else ()))
-            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *["--force"] * read_all]
+            tags = own(dump_of or volume, _kind_saved_by(action), *(set_tags(part_of) if part_of else ()))
+            force = ["--force"] if read_all else []
+            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *force]
         case restic.Seal(backup):
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]

@@ -1,4 +1,7 @@
-"""The paths and tags of skep's snapshots, written and read. Later versions must read all that this one writes.
+"""Writes and reads the paths and tags of skep's snapshots. Later versions must read all that this one writes.
+
+The backup of a stack is a *set*: a snapshot for each volume, called a *part*, and a last small one, the *seal*. The
+seal's tags are the manifest that names the parts. So the repository alone tells which sets are complete.
 
 See docs/backup-format.md. Unknown tags and fields are ignored, so only a change of meaning needs a new FORMAT.
 """
@@ -14,6 +17,7 @@ from skep.model.restic import Listing, Snapshot, SnapshotKind
 
 FORMAT = "1"
 
+# The folders that snapshots have their data in.
 VOLUMES = "/volumes"
 DUMPS = "/dumps"
 SEALS = "/sets"
@@ -44,7 +48,7 @@ def set_tags(name: SetName) -> list[str]:
 
 
 def seal_tags(backup: BackupSet) -> list[str]:
-    """The manifest. With each volume's tag, the listing of a volume has the seals of its parts."""
+    """The tags of a set's seal, which are its manifest. They name each volume, so that its listing has the seal too."""
     return [
         SEAL_TAG,
         *set_tags(backup.name),
@@ -65,7 +69,7 @@ def _part_tag(part: Part) -> str:
 
 
 def _query(**fields: object) -> str:
-    """restic splits a tag at commas, and trims its spaces."""
+    """Encode the fields that have a value as a URL query, since restic splits a tag at commas and trims its spaces."""
     return urlencode({name: value for name, value in fields.items() if value}, safe="/:@")
 
 
@@ -80,8 +84,11 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
     by_id = {str(entry[key]): snapshot for key in ("original", "id") for entry, snapshot in found if entry.get(key)}
     sets: dict[tuple[str, str, SetName], BackupSet] = {}
     for backup in filter(None, (_set_of(entry, by_id) for entry in entries)):
-        twin = sets.get(key := (backup.cluster, backup.origin, backup.name))
-        sets[key] = replace(twin if twin.is_whole else backup, seals=twin.seals + backup.seals) if twin else backup
+        key = (backup.cluster, backup.origin, backup.name)
+        if earlier := sets.get(key):  # a seal can be repeated, and the first whole one counts
+            sets[key] = replace(earlier if earlier.is_whole else backup, seals=earlier.seals + backup.seals)
+        else:
+            sets[key] = backup
     sealed = {part.snapshot for backup in sets.values() for part in backup.parts}
     snapshots = (
         replace(snapshot, kind=SnapshotKind.DRAFT) if snapshot.part_of and snapshot.id not in sealed else snapshot
@@ -95,20 +102,26 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
 
 
 def snapshot_of(entry: JsonObject) -> Snapshot | None:
-    """None for a seal, and for a snapshot that skep has not made, or has made in a later format."""
+    """Read one entry of a listing. None for a seal, and for a snapshot that is not skep's or has a later format."""
     kind = next((kind for kind, tag in KIND_TAGS.items() if tag in list_at(entry, "tags")), None)
     volume = _value(entry, VOLUME_TAG)
-    part_of = _set_name(entry) if kind in PART_KINDS else None
-    if kind is None or not volume or (kind in PART_KINDS and not (part_of and _is_known(entry))):
+    if kind is None or not volume:
         return None
+    part_of = None
+    if kind in PART_KINDS:
+        part_of = _set_name(entry)
+        if not (part_of and _has_known_format(entry)):
+            return None
     sizes = sizes_of(object_at(entry, "summary"))
-    return Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), *_source(entry), *sizes, part_of=part_of)
+    cluster, origin = _cluster_and_origin(entry)
+    return Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
 
 
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:
+    """The set that an entry seals, or None if it is no seal. A set whose manifest cannot be read is still listed."""
     if SEAL_TAG not in list_at(entry, "tags") or not (name := _set_name(entry)):
         return None
-    cluster, origin = _source(entry)
+    cluster, origin = _cluster_and_origin(entry)
     seals = (str(entry["id"]),)
     bare = BackupSet(name.id, name.stack, time_of(entry["time"]), cluster=cluster, origin=origin, seals=seals)
     try:
@@ -118,8 +131,9 @@ def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet |
 
 
 def _with_manifest(bare: BackupSet, entry: JsonObject) -> BackupSet:
+    """Add what the seal's tags say. Raises ValueError or KeyError if they are no manifest of this format."""
     parts = tuple(map(_part, _queries(entry, _HOLDS_TAG)))
-    if not (_is_known(entry) and parts and {part.volume for part in parts} == {*_values(entry, VOLUME_TAG)}):
+    if not (_has_known_format(entry) and parts and {part.volume for part in parts} == {*_values(entry, VOLUME_TAG)}):
         raise ValueError("not a manifest of this format")
     return replace(
         bare,
@@ -132,12 +146,18 @@ def _with_manifest(bare: BackupSet, entry: JsonObject) -> BackupSet:
 
 
 def _part(fields: Mapping[str, str]) -> Part:
-    dump = fields.get("dumped_by", ""), int(fields.get("volume_bytes", 0))
-    return Part(fields["volume"], fields["snapshot"], fields.get("node", ""), int(fields.get("bytes", 0)), *dump)
+    return Part(
+        fields["volume"],
+        fields["snapshot"],
+        fields.get("node", ""),
+        int(fields.get("bytes", 0)),
+        fields.get("dumped_by", ""),
+        int(fields.get("volume_bytes", 0)),
+    )
 
 
 def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> BackupSet:
-    """Give each part the present ID of its snapshot."""
+    """Give each part the present ID of its snapshot, and note the volumes whose snapshot is missing."""
 
     def id_of(part: Part) -> str:
         found = snapshots.get(part.snapshot)
@@ -149,7 +169,7 @@ def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> Bac
     return replace(backup, parts=parts, missing=tuple(part.volume for part in backup.parts if not id_of(part)))
 
 
-def _is_known(entry: JsonObject) -> bool:
+def _has_known_format(entry: JsonObject) -> bool:
     return _values(entry, _FORMAT_TAG) == [FORMAT]
 
 
@@ -159,7 +179,7 @@ def _set_name(entry: JsonObject) -> SetName | None:
     return SetName(stack, id) if stack and id else None
 
 
-def _source(entry: JsonObject) -> tuple[str, str]:
+def _cluster_and_origin(entry: JsonObject) -> tuple[str, str]:
     return str(entry.get("hostname", "")), _value(entry, ORIGIN_TAG)
 
 

@@ -1,4 +1,7 @@
-"""Carries the newest backup policies through a rollback. An older one could end the backups, or delete them."""
+"""Carries the newest backup policies through a rollback. An older one could end the backups, or delete them.
+
+`restored` is always the list of workloads that the rollback would apply.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -22,11 +25,14 @@ def with_newest_policies(
     `revisions` are newest first, and read only as far as needed. Within each, the first workload with a policy decides.
     """
     undecided = _volumes(restored)
+    if not undecided:
+        return list(restored)
     backed_up = backup_policies(restored).keys()
     newest: dict[str, BackupPolicy] = {}
-    for specs in revisions if undecided else ():
+    for specs in revisions:
         policies = {mount.source: mount.backup for spec in reversed(specs) for mount in spec.mounts if mount.backup}
         newest |= {volume: policies[volume] for volume in undecided & policies.keys()}
+        # For a volume without a policy in `restored`, the newest revision that mounts it decides, even for no policy.
         undecided -= newest.keys() | (_volumes(specs) - backed_up)
         if not undecided:
             break
@@ -36,35 +42,40 @@ def with_newest_policies(
 def with_newest_set(
     restored: Sequence[WorkloadSpec], covered: Sequence[WorkloadSpec], current: Sequence[WorkloadSpec]
 ) -> list[WorkloadSpec]:
-    """Keep the members of a stack's set as they are in `covered`, its newest revision with a policy.
+    """Keep the volumes that a stack's backup covers as they are in `covered`, its newest revision with a policy.
 
-    Commands go back with the image that they fit. A service without a dump keeps the newer one, or the newer sets could
-    not be loaded.
+    The commands of a dump go back with the image that they fit. A service without a dump keeps the newer one, or the
+    newer backups could not be loaded.
     """
-    members = {volume for spec in covered for volume in kept_volumes(spec)} - {*backup_policies([*covered, *current])}
-    newer = {spec.name: origin_of(spec).options for spec in covered}
-    whiles = {pair for options in newer.values() for pair in options.whiles if pair[0] in members}
-    dumped = {origin_of(spec).options.dump_of for spec in restored}
+    with_own_policy = {*backup_policies([*covered, *current])}
+    members = {volume for spec in covered for volume in kept_volumes(spec)} - with_own_policy
+    newer_options = {spec.name: origin_of(spec).options for spec in covered}
+    newer_whiles = {pair for options in newer_options.values() for pair in options.whiles if pair[0] in members}
+    already_dumped = {origin_of(spec).options.dump_of for spec in restored}
     outside = backup_policies(restored).keys() - members
 
-    def in_set(spec: WorkloadSpec) -> WorkloadSpec:
-        old = origin_of(spec).options
+    def with_members(spec: WorkloadSpec) -> WorkloadSpec:
+        options = origin_of(spec).options
         mounted = _volumes([spec])
-        if old.dump_of in outside:
-            old = replace(old, dump_of="", dump="", load="", verify="")
-        if (new := newer.get(spec.name)) and not old.dump and new.dump_of in (mounted & members) - dumped:
-            old = replace(old, dump_of=new.dump_of, dump=new.dump, load=new.load, verify=new.verify)
-        own_whiles = {pair for pair in old.whiles if pair[0] not in members | outside}
+        if options.dump_of in outside:  # only a volume of the set can have a dump
+            options = replace(options, dump_of="", dump="", load="", verify="")
+        newer = newer_options.get(spec.name)
+        if newer and not options.dump and newer.dump_of in (mounted & members) - already_dumped:
+            options = replace(options, dump_of=newer.dump_of, dump=newer.dump, load=newer.load, verify=newer.verify)
+        own_whiles = {pair for pair in options.whiles if pair[0] not in members | outside}
+        # A policy of its own, or `disposable`, would take a member out of the set.
         options = replace(
-            old,
-            backups=tuple(pair for pair in old.backups if pair[0] not in members),
-            disposable=tuple(volume for volume in old.disposable if volume not in members),
-            whiles=tuple(sorted(pair for pair in whiles | own_whiles if pair[0] in mounted)),
+            options,
+            backups=tuple(pair for pair in options.backups if pair[0] not in members),
+            disposable=tuple(volume for volume in options.disposable if volume not in members),
+            whiles=tuple(sorted(pair for pair in newer_whiles | own_whiles if pair[0] in mounted)),
         )
-        mounts = (replace(m, backup=None, disposable=False) if m.source in members else m for m in spec.mounts)
+        mounts = (
+            replace(mount, backup=None, disposable=False) if mount.source in members else mount for mount in spec.mounts
+        )
         return replace(spec, mounts=tuple(mounts), stack=replace(origin_of(spec), options=options))
 
-    return [in_set(spec) for spec in restored]
+    return [with_members(spec) for spec in restored]
 
 
 def kept_policy_notes(target: Sequence[WorkloadSpec], restored: Sequence[WorkloadSpec]) -> tuple[str, ...]:
@@ -92,12 +103,12 @@ def _with_policies(spec: WorkloadSpec, policies: Mapping[str, BackupPolicy]) -> 
 
 
 def _with_policy(mount: Mount, policy: BackupPolicy) -> Mount:
-    """A disposable volume cannot be backed up, so that mark does not return beside a policy."""
+    """Give a mount this policy. A disposable volume cannot be backed up, so the mount also loses that setting."""
     return replace(mount, backup=policy, disposable=False)
 
 
 def _with_stack_options(spec: WorkloadSpec) -> WorkloadSpec:
-    """A stack's service stores the settings of its mounts in its options."""
+    """Copy the policies of a stack's service from its mounts to its options, which store them too."""
     if spec.stack is None:
         return spec
     policies = backup_policies([spec])

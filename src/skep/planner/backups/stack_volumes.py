@@ -1,4 +1,8 @@
-"""Turns a request for a stack's volumes into one transfer and its plan. `plans.py` does that for a single volume."""
+"""Turns a request for a stack's volumes into one transfer and its plan. `plans.py` does that for a single volume.
+
+All volumes share one transfer, so that they are copied within the same stop, and are undone together. A volume's *home*
+is the node that its pin names. The dumps and the seal that complete a stack's backup belong to `planner/sets/`.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -23,7 +27,8 @@ from skep.model.transfers import (
 from skep.planner.backups import plans
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
 from skep.planner.backups.reports import ID_SHOWN, describe_step
-from skep.planner.backups.steps import is_worth_saving, needs_saving, steps_of
+from skep.planner.backups.safeguards import needs_saving
+from skep.planner.backups.steps import steps_of
 from skep.planner.backups.targets import after_move
 from skep.planner.backups.turns import in_start_order
 from skep.planner.explain.object_problems import listing
@@ -32,69 +37,78 @@ from skep.planner.volumes.pins import Newcomer, VolumePresence, first_node, link
 from skep.planner.volumes.sites import SwarmData
 
 READ_BYTES_PER_S = 100e6
-"""For a first estimate of a stop: a slow disk. restic alone reads 250 MB in a second of CPU time."""
+"""The speed of a slow disk, for a first estimate of a stop. restic alone reads 250 MB in a second of CPU time."""
 
 RESTART_S = 5.0
-"""For the same estimate: the stop and start of one service, up to its first health check."""
+"""The time to stop and start one service, up to its first health check, for the same estimate."""
 
 
 # --- Nodes
 
 
-def is_unused(survey: VolumeSurvey, document: StoredTransfers, seen: VolumePresence) -> bool:
-    """Whether a volume has never had data, like that of a job before its first run."""
+def is_unused(survey: VolumeSurvey, document: StoredTransfers, presence: VolumePresence) -> bool:
+    """Whether a volume has certainly never had data, like that of a job before its first run."""
     site = survey.site(document.volume)
     data = survey.data
     has_run = any(task.container_id for service in data.users(site.volume) for task in data.tasks_of(service))
-    had_data = document.size_bytes is not None or document.damage or (document.search and document.search.snapshot_s)
-    places = {site.pin.node_id} if site.pin else {node.id for node in data.nodes}
-    return places <= seen.lacks and not (has_run or had_data or seen.has)
+    has_backup = bool(document.search and document.search.snapshot_s)
+    had_data = document.size_bytes is not None or bool(document.damage) or has_backup
+    possible_homes = {site.pin.node_id} if site.pin else {node.id for node in data.nodes}
+    is_nowhere = possible_homes <= presence.lacks and not presence.has
+    return is_nowhere and not has_run and not had_data
 
 
-def with_homes(cargo: Iterable[TransferItem], survey: VolumeSurvey) -> tuple[TransferItem, ...]:
-    """The cargo with its present nodes and its labels."""
-    pairs = ((item, plans.cargo_of(survey, item.volume)) for item in cargo)
+def with_homes(items: Iterable[TransferItem], survey: VolumeSurvey) -> tuple[TransferItem, ...]:
+    """Give the items their present nodes and their labels."""
+    pairs = ((item, plans.item_with_home(survey, item.volume)) for item in items)
     return tuple(replace(item, home_id=now.home_id, home=now.home, labels=now.labels) for item, now in pairs)
 
 
 def with_targets(
-    request: StackVolumesRequest, survey: VolumeSurvey, named: Node | None, seen: Mapping[str, VolumePresence]
+    request: StackVolumesRequest, survey: VolumeSurvey, named: Node | None, presence: Mapping[str, VolumePresence]
 ) -> tuple[tuple[TransferItem, ...], list[str]]:
-    """The cargo of a restore with the nodes that get it, and the refusals. Volumes that share a service share one."""
-    cargo = {item.volume: item for item in request.items}
+    """Give each item of a restore the node that gets it. Also returns the refusals.
+
+    Volumes that share a service form a group, which gets one node. `named` is the node of the request, and `presence`
+    says
+    which nodes have each volume.
+    """
+    items = {item.volume: item for item in request.items}
     refusals: list[str] = []
     data = survey.data
-    for group in dict.fromkeys(tuple(sorted(together(survey, volume))) for volume in cargo):
-        members = [cargo[volume] for volume in group if volume in cargo]
+    for group in dict.fromkeys(tuple(sorted(together(survey, volume))) for volume in items):
+        members = [items[volume] for volume in group if volume in items]
         try:
-            node = _given_node(survey, group, members, named) or _free_node(survey, data, members, seen)
+            node = _given_node(survey, group, members, named) or _free_node(survey, data, members, presence)
         except RefusedError as error:
             refusals.append(str(error))
             continue
         refusals += _target_refusals(request, survey, group, node)
-        data = after_move(data, group, members[0].home_id, node.id)
+        data = after_move(data, group, members[0].home_id, node.id)  # the next group must fit beside this one
         for item in members:
-            is_new = node.id in seen[item.volume].lacks
+            is_new = node.id in presence[item.volume].lacks
             has_home = data.node(item.home_id) is not None
-            cargo[item.volume] = replace(
+            items[item.volume] = replace(
                 item, target_id=node.id, target=node.name, is_new=is_new, has_fallback=has_home
             )
-    if named and not refusals and all(item.target_id != named.id for item in cargo.values()):
+    if named and not refusals and all(item.target_id != named.id for item in items.values()):
         refusals.append("--node is for volumes that have lost their node, and none has. See `skep volume move`")
-    return tuple(cargo.values()), refusals
+    return tuple(items.values()), refusals
 
 
 def _given_node(
     survey: VolumeSurvey, group: Sequence[str], members: Sequence[TransferItem], named: Node | None
 ) -> Node | None:
-    """A node that is down may return with newer data, so only a user takes its volumes elsewhere."""
-    for item in (item for item in members if item.target_id):
-        if node := survey.data.node(item.target_id):
+    """The node that is settled for a group: its earlier target, or its home, or the `named` one. None if it is free."""
+    if planned := next((item for item in members if item.target_id), None):
+        if node := survey.data.node(planned.target_id):
             return node
-        raise RefusedError(f"the node that was to get volume {item.volume} has left the Swarm")
+        raise RefusedError(f"the node that was to get volume {planned.volume} has left the Swarm")
     homes = {volume: node for volume in group if (node := survey.site(volume).node)}
     node = next((home for home in homes.values() if not plans.closed_why(home)), named)
-    for volume, home in () if node else homes.items():
+    if node is None and homes:
+        # A node that is down may return with newer data, so only a user takes its volumes elsewhere.
+        volume, home = next(iter(homes.items()))
         raise RefusedError(f"volume {volume} is on node {home.name}, which {plans.closed_why(home)}. {plans.ADD_NODE}")
     return node
 
@@ -102,7 +116,10 @@ def _given_node(
 def _free_node(
     survey: VolumeSurvey, data: SwarmData, members: Sequence[TransferItem], seen: Mapping[str, VolumePresence]
 ) -> Node:
-    """The node that a deploy would choose. The preferred one comes first, unless another has one of the volumes."""
+    """Choose a node for a group as a deploy would.
+
+    The node that the item's `target` prefers comes first, unless a node has one of the volumes already.
+    """
     unpinned = [item for item in members if not item.home_id]
     item = max(unpinned, key=lambda item: len(seen[item.volume].has), default=members[0])
     presence = seen[item.volume] if unpinned else VolumePresence()
@@ -119,6 +136,7 @@ def _free_node(
 def _target_refusals(
     request: StackVolumesRequest, survey: VolumeSurvey, group: Sequence[str], node: Node
 ) -> Iterator[str]:
+    """Why the group cannot be restored on this node. A volume of it that the set lacks must be there already."""
     members = {item.volume for item in request.items}
     for volume in group:
         pin = survey.site(volume).pin
@@ -140,51 +158,56 @@ def _target_refusals(
 def with_space(
     stored: StoredTransfer, spaces: Mapping[str, Space | JobFailure]
 ) -> tuple[StoredTransfer, dict[str, int], list[str]]:
-    """Add the measures of a restore's volumes. Also returns the bytes that stay free, by node, and notes.
+    """Note which of a restore's volumes exist and must be saved. Also returns the free bytes after it, and notes.
 
-    A new volume needs no measure if another one shows its node's disk. Raises RefusedError if the data cannot fit.
+    `spaces` are the measures on the targets, by volume. A new volume needs none if another one shows its node's disk.
+    The free bytes are by node ID. Raises RefusedError if the data cannot fit.
     """
-    cargo = {item.volume: item for item in stored.items}
+    items = {item.volume: item for item in stored.items}
+    for volume, space in spaces.items():
+        if isinstance(space, Space):
+            items[volume] = replace(items[volume], is_new=not space.exists, must_save=needs_saving(stored, space))
+        else:  # without a measure, any volume that may exist is saved
+            items[volume] = replace(items[volume], must_save=not items[volume].is_new)
     free = {}
     notes = []
     refusals = []
-    for volume, space in spaces.items():
-        if isinstance(space, Space):
-            cargo[volume] = replace(cargo[volume], is_new=not space.exists, must_save=needs_saving(stored, space))
-        else:
-            cargo[volume] = replace(cargo[volume], must_save=not cargo[volume].is_new)
     for id, name in dict(map(stored.target_of, stored.items)).items():
         here = [item for item in stored.items if item.target_id == id]
         outcomes = [spaces[item.volume] for item in here if item.volume in spaces]
         if failure := next((outcome for outcome in outcomes if isinstance(outcome, JobFailure)), None):
             notes.append(f"skep has not checked the space on {name}: {failure.message}")
             continue
-        found = [outcome for outcome in outcomes if isinstance(outcome, Space)]
-        free[id] = min(space.free_bytes for space in found)
-        if (needed := _size(here) - sum(space.size_bytes for space in found)) > free[id]:
-            refusals.append(f"{name} has {size_text(free[id])} free, and the data needs {size_text(needed)}")
-        free[id] -= max(0, needed)
+        measured = [outcome for outcome in outcomes if isinstance(outcome, Space)]
+        available = min(space.free_bytes for space in measured)
+        needed = _size(here) - sum(space.size_bytes for space in measured)  # the data that is replaced makes room
+        if needed > available:
+            refusals.append(f"{name} has {size_text(available)} free, and the data needs {size_text(needed)}")
+        free[id] = available - max(0, needed)
     if refusals:
         raise RefusedError("\n".join(refusals))
-    return replace(stored, cargo=tuple(cargo.values())), free, notes
+    return stored.with_items(items.values()), free, notes
 
 
-def _size(cargo: Iterable[TransferItem]) -> int:
-    return sum(item.size_bytes or 0 for item in cargo)
+def _size(items: Iterable[TransferItem]) -> int:
+    return sum(item.size_bytes or 0 for item in items)
 
 
 # --- The transfer
 
 
 def transfer_id(stack: str, id: str) -> str:
-    """The volume's own transfers may have the ID of the request too."""
+    """The ID of the transfer for a request. It names the stack, as a volume's own transfers may have that `id` too."""
     return f"{stack}-{id}"
 
 
 def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRecord], now_s: float) -> StoredTransfer:
-    """The request's cargo has its nodes. A backup leaves the dumps to its caller."""
+    """Build the first state of the transfer, from a request whose items have their nodes.
+
+    A backup leaves out the volumes that are dumped: its caller saves their dumps.
+    """
     is_backup = request.kind is TransferKind.BACKUP
-    cargo = tuple(
+    items = tuple(
         replace(
             item,
             was_partial=plans.was_partial(item, item.target_id, records[item.volume]),
@@ -196,54 +219,68 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
     transfer = Transfer(
         transfer_id(request.stack, request.id),
         request.kind,
-        (cargo or request.items)[0].volume,
+        (items or request.items)[0].volume,
         request.cluster,
         request.repository,
-        volumes=tuple(item.volume for item in cargo),
-        source=", ".join(sorted({item.home for item in cargo} - {""})),
-        target=", ".join(sorted({item.target for item in cargo} - {""})),
+        volumes=tuple(item.volume for item in items),
+        source=", ".join(sorted({item.home for item in items} - {""})),
+        target=", ".join(sorted({item.target for item in items} - {""})),
         who=request.who,
         why=request.why,
         created_s=now_s,
-        size_bytes=None if is_backup else _size(cargo),
+        size_bytes=None if is_backup else _size(items),
         stack=request.stack,
     )
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
-        cargo,
-        steps=_backup_steps(cargo) if is_backup else _restore_steps(cargo, saves=not request.no_save),
+        items,
+        steps=_backup_steps(items) if is_backup else _restore_steps(items, saves=not request.no_save),
         since_s=now_s,
         stop_s=request.stop_s,
         set_id=request.set_id,
     )
 
 
-def _backup_steps(cargo: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
-    """The running volumes come last: they add nothing to the stop, and have every file that the others refer to."""
-    stopped = (TransferStep.FIRST_BACKUP, TransferStep.WAIT, TransferStep.STOP, TransferStep.BACKUP, TransferStep.START)
-    modes = {item.is_running for item in cargo}
-    return (*(stopped if False in modes else ()), *((TransferStep.WAIT, TransferStep.BACKUP) if True in modes else ()))
+def _backup_steps(items: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
+    """The steps of a backup: first for the volumes that need a stop, and then for those that are copied running.
+
+    In this order, the running volumes add nothing to the stop, and have every file that the others refer to.
+    """
+    steps = []
+    if any(not item.is_running for item in items):
+        steps += [
+            TransferStep.FIRST_BACKUP,
+            TransferStep.WAIT,
+            TransferStep.STOP,
+            TransferStep.BACKUP,
+            TransferStep.START,
+        ]
+    if any(item.is_running for item in items):
+        steps += [TransferStep.WAIT, TransferStep.BACKUP]
+    return tuple(steps)
 
 
-def _restore_steps(cargo: Sequence[TransferItem], *, saves: bool) -> tuple[TransferStep, ...]:
-    """A load in place runs beside the other copies, unless those overwrite data. The dump may turn out to be bad."""
+def _restore_steps(items: Sequence[TransferItem], *, saves: bool) -> tuple[TransferStep, ...]:
+    """The steps of a restore, with a wait for the dumps that are loaded straight into their volumes."""
     steps = steps_of(TransferKind.RESTORE, saves=saves)
-    if not any(item.loads_in_place for item in cargo):
+    if not any(item.loads_in_place for item in items):
         return steps
-    fills = (
-        (TransferStep.RESTORE, TransferStep.LOAD)
-        if all(item.is_new for item in cargo)
-        else (TransferStep.LOAD, TransferStep.RESTORE)
-    )
-    place = steps.index(TransferStep.RESTORE)
-    return (*steps[:place], TransferStep.MARK, *fills, *steps[place + 1 :])
+    if all(item.is_new for item in items):  # nothing is overwritten, so the copies run beside the load
+        writes = (TransferStep.RESTORE, TransferStep.LOAD)
+    else:  # the dump may turn out to be bad, so data is overwritten only after its load
+        writes = (TransferStep.LOAD, TransferStep.RESTORE)
+    index = steps.index(TransferStep.RESTORE)
+    return (*steps[:index], TransferStep.MARK, *writes, *steps[index + 1 :])
 
 
 # --- The plan
 
 
 def release_refusals(stored: StoredTransfer, observed: TransferObservation) -> Iterator[str]:
-    """A start runs the newest spec, even one that Swarm has rolled back. A backup waits for the release instead."""
+    """Refuse a restore during an unfinished release. A backup waits for the release instead.
+
+    The start after the restore would run the newest spec, even one that Swarm has rolled back.
+    """
     stack = stored.transfer.stack
     names = sorted(user.name for user in observed.users if user.is_releasing)
     if names and stored.transfer.kind is TransferKind.RESTORE:
@@ -257,24 +294,30 @@ def release_refusals(stored: StoredTransfer, observed: TransferObservation) -> I
 def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> float:
     """The outage of the last backup that stopped for the same volumes, and finished or ran out of time, or 0."""
 
-    def counts(other: StoredTransfer) -> bool:
+    def is_comparable(other: StoredTransfer) -> bool:
         transfer = other.transfer
         stopped = {item.volume for item in other.items if not item.is_running}
         is_complete = transfer.state is TransferState.SUCCEEDED or transfer.outage_s >= other.stop_s
         return transfer.kind is TransferKind.BACKUP and is_complete and stopped == {*guarded_volumes(stored)}
 
-    outages = (other.transfer for other in earlier if other.transfer.outage_s and counts(other))
-    return max(((transfer.created_s, transfer.outage_s) for transfer in outages), default=(0.0, 0.0))[1]
+    backups = (other.transfer for other in earlier if other.transfer.outage_s and is_comparable(other))
+    last = max(backups, key=lambda backup: (backup.created_s, backup.outage_s), default=None)
+    return last.outage_s if last else 0.0
 
 
-def stop_notes(cargo: Sequence[TransferItem], stop_s: float, services: int, last_s: float) -> Iterator[str]:
-    """Estimate the stop of a backup. Nodes read their volumes at the same time."""
-    stopped = [item for item in cargo if not item.is_running]
+def stop_notes(items: Sequence[TransferItem], stop_s: float, services: int, last_s: float) -> Iterator[str]:
+    """The plan's estimate of a backup's stop, and a warning if that would pass the deadline `stop_s`.
+
+    `last_s` is the last such outage, or 0. Without one, the estimate goes by the number of `services`, and by the node
+    with
+    the most data, because nodes read their volumes at the same time.
+    """
+    stopped = [item for item in items if not item.is_running]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):
         yield f"skep cannot estimate the stop, because it could not measure {listing(unknown)}"
         return
-    most = max(_size(item for item in stopped if item.home_id == other.home_id) for other in stopped)
-    estimate_s = last_s or services * RESTART_S + most / READ_BYTES_PER_S
+    most_bytes = max(_size(item for item in stopped if item.home_id == other.home_id) for other in stopped)
+    estimate_s = last_s or services * RESTART_S + most_bytes / READ_BYTES_PER_S
     basis = "as the last one did" if last_s else f"judging by {size_text(_size(stopped))} of data"
     yield f"the stop takes about {duration_text(max(1, round(estimate_s)))}, {basis}"
     if estimate_s >= stop_s:
@@ -291,11 +334,14 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
     )
     view = plans.plan_view(stored, observed, [*ended, *notes])
     order = in_start_order(view.stops, observed.dependants)
-    lines = _backup_lines if stored.transfer.kind is TransferKind.BACKUP else _restore_lines
-    return replace(view, steps=tuple(lines(stored, order)))
+    is_backup = stored.transfer.kind is TransferKind.BACKUP
+    lines = _backup_lines(stored, order) if is_backup else _restore_lines(stored, order)
+    return replace(view, steps=tuple(lines))
 
 
 def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:
+    """The plan's sentences for a backup. `order` has the services that it stops, in the order of their start."""
+
     def copies(*, is_running: bool, when: str) -> Iterator[str]:
         for item in (item for item in stored.items if item.is_running == is_running):
             yield f"copy volume {item.volume} from {item.home} to repository {stored.transfer.repository}{when}"
@@ -309,15 +355,20 @@ def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]
 
 
 def _restore_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:
-    filled = [item for item in stored.items if item.must_save and is_worth_saving(stored, item)]
-    yield from (f"check that the snapshot of {item.volume} can be read" for item in filled if not item.is_dump)
-    yield from [f"stop {', '.join(reversed(order))}"] if order else ()
-    for item in filled if TransferStep.SAVE in stored.steps else ():
-        yield f"save the present data of {item.volume} on {item.target}, and read it back"
+    """The plan's sentences for a restore. `order` has the services that it stops, in the order of their start."""
+    overwritten = plans.overwritten_items(stored)
+    yield from (f"check that the snapshot of {item.volume} can be read" for item in overwritten if not item.is_dump)
+    if order:
+        yield f"stop {', '.join(reversed(order))}"
+    if TransferStep.SAVE in stored.steps:
+        for item in overwritten:
+            yield f"save the present data of {item.volume} on {item.target}, and read it back"
     for item in stored.items:
         of_dump = "load the dump" if item.is_new else "copy the loaded files"
         action = of_dump if item.is_dump else f"restore snapshot {item.snapshot[:ID_SHOWN]}"
         yield f"{action} into volume {item.volume} on {item.target}"
-    for item in (item for item in stored.items if item.home_id != item.target_id):
-        yield f"pin volume {item.volume} to node {item.target}"
-    yield from [f"start {', '.join(order)}"] if order else ()
+    for item in stored.items:
+        if item.home_id != item.target_id:
+            yield f"pin volume {item.volume} to node {item.target}"
+    if order:
+        yield f"start {', '.join(order)}"

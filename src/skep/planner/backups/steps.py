@@ -1,10 +1,18 @@
 """The state machine of a backup, restore or move. `controller/backups/driver.py` observes, stores and acts for it.
 
-Each state is stored before anything is done for it, and all that is done can be repeated. Four rules keep the data:
+`advance` takes the stored state and fresh facts, and returns the next state or a `Wait`. Each state is stored before
+anything is done for it, and all that is done can be repeated. So a state is also a request: the driver creates the
+`jobs` that it lists, and the workloads stay stopped while it `is_halted`.
+
+`_STEP_NAMES` has the steps of each kind. Those in `_STEPS` wait for the cluster, and all others run a restic job for
+each volume. A failure sets `outcome`, and replaces the remaining steps by the *way back*, which restores the earlier
+data and starts the services. The transfer stays active until that has ended.
+
+Four rules keep the data, with the checks of `safeguards.py`:
 
 - Data is overwritten only after its snapshot was read back. A restore first reads the wanted snapshot too.
 - A snapshot counts only if the services were seen stopped from before its start until after its end.
-- The pin moves only to a copy that was seen complete, and on which no job can still write.
+- The pin, which ties services to a node, moves only to a copy that was seen complete, and that no job can still write.
 - A copy is marked as partial before the first write. No service starts on it while it has that mark.
 """
 
@@ -24,24 +32,24 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import turns
+from skep.planner.backups import safeguards, turns
 from skep.planner.backups.observation import (
     TransferObservation,
-    User,
     given_up,
     guarded_volumes,
+    names_of,
     stopped_services,
-    watched_nodes,
 )
 from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES, new_job, set_of
-from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, subject_of, way_past
+from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, failure_advice
+from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
 """A step fails after this time without progress."""
 
 STUCK_S = 60.0
-"""The same for a job that reports errors while services wait for it, or that only cleans up."""
+"""The shorter limit for a job that reports errors while services wait for it, or while it only cleans up."""
 
 WAIT_S = 1800.0
 """The longest wait for runs, jobs and releases before the stop."""
@@ -53,31 +61,39 @@ LOCKED_S = 2400.0
 """A step is repeated for this long while the repository is locked, unless services wait. A lock lasts 30 minutes."""
 
 RETRY_S = 10.0
+"""The pause before a failed job is repeated."""
 
 UP_S = 3.0
 """The services must run this long on a new copy."""
 
-_ORDERS = {
+_STEP_NAMES = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
     TransferKind.MOVE: (
         "measure save read-back keep first-backup first-restore wait stop backup restore pin start confirm tidy"
     ),
     TransferKind.RESTORE: "lock read wait stop measure save read-back keep restore pin start tidy",
 }
+"""The steps of each kind, which `TransferStep` explains. A first pass before the stop keeps the outage short."""
+
+_STEP_NAMES_WITHOUT_STOP = "wait backup confirm tidy"
 
 
 def steps_of(kind: TransferKind, *, stops: bool = True, saves: bool = True) -> tuple[TransferStep, ...]:
-    """The steps of a transfer in which nothing fails."""
-    steps = map(TransferStep, (_ORDERS[kind] if stops else "wait backup confirm tidy").split())
-    return tuple(step for step in steps if saves or step not in SAVING)
+    """The steps of a transfer in which nothing fails.
+
+    stops: false for a backup whose services go on running.
+    saves: false if the data that is overwritten gets no snapshot.
+    """
+    names = _STEP_NAMES[kind] if stops else _STEP_NAMES_WITHOUT_STOP
+    return tuple(step for step in map(TransferStep, names.split()) if saves or step not in SAVING)
 
 
-# --- Facts
+# --- Inputs and results
 
 
 @dataclass(frozen=True, slots=True)
 class StopCheck:
-    """The result of a look at the files that a stop would delete."""
+    """The result of a look at the files that a stop would delete: Swarm removes a task's anonymous volumes with it."""
 
     refusal: str = ""
     warning: str = ""
@@ -85,9 +101,12 @@ class StopCheck:
 
 @dataclass(frozen=True, slots=True)
 class TransferFacts:
-    """The inputs of a decision. The `observed` is taken after the `jobs` were observed, and only if `needs_observation`.
+    """The inputs of a decision. `now_s` is the wall time, and `term` is the present leader's.
 
     idle_s: the time since the step last made progress.
+    jobs: the state of each job of the step, by name, or None if it has not been created.
+    observed: the cluster, only if `needs_observation`. It is read after the jobs, so if a job has ended, this shows
+        what the services did up to its end.
     others: the other transfers that are active, or have jobs left.
     error: why nothing could be observed.
     stop_check: None unless the stop has just been prepared.
@@ -107,16 +126,17 @@ class TransferFacts:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Nothing changes yet. The step fails with `why` after `limit_s` without progress."""
+    """The decision that nothing changes yet. Users see `why`, and the step fails after `limit_s` without progress."""
 
     why: str = ""
     limit_s: float = math.inf
 
 
 Turn = StoredTransfer | Wait
+"""The result of a decision: the next state to store, or a wait."""
 
 PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STALL_S)
-"""Asks for a `stop_check`."""
+"""The wait that asks the driver for a `stop_check`."""
 
 
 def needs_observation(stored: StoredTransfer) -> bool:
@@ -131,92 +151,128 @@ def needs_observation(stored: StoredTransfer) -> bool:
 
 
 def advance(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """The next state of an active transfer."""
+    """Decide the next state of an active transfer, or that it waits. A wait that has lasted too long fails it."""
     step = stored.transfer.step
-    now_s = facts.now_s
-    if (late := expired(stored, now_s)) != stored:
-        return late
-    if facts.error:  # without its pin, no service could start anyway
-        turn: Turn = Wait(facts.error, math.inf if step in (TransferStep.PIN, TransferStep.DONE) else STALL_S)
+    after_deadline = expired(stored, facts.now_s)
+    if after_deadline != stored:
+        return after_deadline
+    if facts.error:
+        # To give up the pin would gain nothing, because no service could start without it.
+        never_gives_up = step in (TransferStep.PIN, TransferStep.DONE)
+        decision: Turn = Wait(facts.error, math.inf if never_gives_up else STALL_S)
     else:
-        turn = _STEPS.get(step, _work)(stored, facts)
-    if isinstance(turn, Wait) and facts.idle_s >= turn.limit_s:
-        return failed(stored, f"gave up after {duration_text(turn.limit_s)}: {turn.why}", now_s)
-    return turn
+        decide = _STEPS.get(step, _run_jobs)
+        decision = decide(stored, facts)
+    if isinstance(decision, Wait) and facts.idle_s >= decision.limit_s:
+        return failed(stored, f"gave up after {duration_text(decision.limit_s)}: {decision.why}", facts.now_s)
+    return decision
 
 
 # --- From step to step
 
 
-def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
-    """Enter the next step that has work."""
+def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
+    """Enter the next step that has work. The jobs of the present one become `spent`, so the driver removes them."""
     step, *rest = stored.steps or (TransferStep.DONE,)
-    to_stop = stored.queued if stored.outcome else turns.needed_by(stored.dependants)
-    queued = {TransferStep.STOP: to_stop, TransferStep.START: turns.queued_at_start(stored)}
     stored = replace(
-        _with(stored, step=step),
+        _with_view(stored, step=step),
         steps=tuple(rest),
         since_s=now_s,
-        queued=queued.get(step, ()),
+        queued=_queued_in(step, stored),
         turn_s=now_s,
         retry_s=0.0,
         jobs=(),
         spent=(*stored.spent, *stored.jobs),
-        cargo=tuple(replace(one, is_done=False) for one in stored.items),
     )
-    if step not in _STEPS and not _pending(stored):
-        return _next(stored, now_s)
+    stored = stored.with_items(replace(item, is_done=False) for item in stored.items)
+    runs_jobs = step not in _STEPS
+    if runs_jobs and not _pending_items(stored):
+        return _next_step(stored, now_s)
     if step is TransferStep.START:
         stored = replace(stored, is_halted=False, deadline_s=0.0)
     elif step is TransferStep.MARK:
-        cargo = (replace(cargo, fill="partial") if cargo.loads_in_place else cargo for cargo in stored.items)
-        stored = replace(stored, cargo=tuple(cargo))
+        marked = (replace(item, fill="partial") if item.loads_in_place else item for item in stored.items)
+        stored = stored.with_items(marked)
     elif step is TransferStep.PIN or (step is TransferStep.STOP and stored.outcome):
+        # No deadline may start the services while their pin moves, or cut the way back short.
         stored = replace(stored, deadline_s=0.0)
     elif step is TransferStep.DONE:
-        stored = _with(stored, ended_s=now_s)
-    return _with(stored, message=describe_step(stored.transfer))
+        stored = _with_view(stored, ended_s=now_s)
+    return _with_view(stored, message=describe_step(stored.transfer))
 
 
-def _with(stored: StoredTransfer, **fields: object) -> StoredTransfer:
+def _queued_in(step: TransferStep, stored: StoredTransfer) -> tuple[str, ...]:
+    """The workloads that must wait for their turn by `depends_on` when this step begins."""
+    if step is TransferStep.STOP:
+        # On the way back, no further workload is stopped.
+        return stored.queued if stored.outcome else turns.needed_by(stored.dependants)
+    if step is TransferStep.START:
+        return turns.queued_at_start(stored)
+    return ()
+
+
+def _with_view(stored: StoredTransfer, **fields: object) -> StoredTransfer:
+    """Change fields of the `Transfer`, which is the part that users see."""
     return replace(stored, transfer=replace(stored.transfer, **fields))  # type: ignore[arg-type]
 
 
-def _with_cargo(stored: StoredTransfer, volume: str, **fields: object) -> StoredTransfer:
-    cargo = (replace(one, **fields) if one.volume == volume else one for one in stored.items)  # type: ignore[arg-type]
-    return replace(stored, cargo=tuple(cargo))
+def _with_item(stored: StoredTransfer, volume: str, **fields: object) -> StoredTransfer:
+    """Change fields of one volume's item."""
+    changed = replace(stored.item_of(volume), **fields)  # type: ignore[arg-type]
+    return stored.with_items(changed if item.volume == volume else item for item in stored.items)
+
+
+def _with_warning(stored: StoredTransfer, warning: str) -> StoredTransfer:
+    """Add a warning, unless it is empty or equals the present one."""
+    warnings = dict.fromkeys((stored.transfer.warning, warning))
+    return _with_view(stored, warning="; ".join(filter(None, warnings)))
+
+
+# --- Failing and cancelling
 
 
 def failed(
     stored: StoredTransfer, error: str, now_s: float, state: TransferState = TransferState.FAILED
 ) -> StoredTransfer:
-    """Take the way back. A step that only cleans up is skipped with a warning."""
+    """Give up the present step, and take the way back. The transfer ends with `state` after that.
+
+    If the step cannot change the result, it is only skipped with a warning.
+    """
     transfer = stored.transfer
-    step = stored.transfer.step
-    is_kept = step is TransferStep.START and transfer.kind is TransferKind.BACKUP and state is TransferState.FAILED
-    if (
-        stored.outcome
-        or is_kept
-        or step is TransferStep.TIDY
-        or (step is TransferStep.CONFIRM and transfer.kind is TransferKind.MOVE)
-    ):
-        return _next(_warned(stored, f"{transfer.message}: {error}"), now_s)
-    return _next(replace(_with(stored, error=error, failed_step=step), outcome=state, steps=_way_back(stored)), now_s)
+    step = transfer.step
+    is_on_way_back = stored.outcome is not None
+    # The snapshot is good even if the services do not return. Only a user's cancel drops it.
+    backup_still_counts = (
+        transfer.kind is TransferKind.BACKUP and step is TransferStep.START and state is TransferState.FAILED
+    )
+    if is_on_way_back or backup_still_counts or _is_optional(step, transfer.kind):
+        return _next_step(_with_warning(stored, f"{transfer.message}: {error}"), now_s)
+    with_error = _with_view(stored, error=error, failed_step=step)
+    return _next_step(replace(with_error, outcome=state, steps=_way_back(stored)), now_s)
+
+
+def _is_optional(step: TransferStep, kind: TransferKind) -> bool:
+    """Whether a transfer succeeds without this step. The snapshot of a move is only a by-product."""
+    return step is TransferStep.TIDY or (step is TransferStep.CONFIRM and kind is TransferKind.MOVE)
 
 
 def _way_back(stored: StoredTransfer) -> tuple[TransferStep, ...]:
+    """The steps that follow a failure of the present one, and get the services running on their earlier data."""
     step = stored.transfer.step
     if step is TransferStep.START and stored.transfer.kind is not TransferKind.BACKUP:
-        return stored.steps  # the services may have written to the target by now
-    if step is TransferStep.PIN or any(is_live(stored, one) and one.fill for one in stored.items):
+        return stored.steps  # nothing is undone, because the services may have written to the target by now
+    has_written_live_copy = any(writes_live_copy(stored, item) and item.fill for item in stored.items)
+    if step is TransferStep.PIN or has_written_live_copy:
         return (TransferStep.UNDO, TransferStep.PIN, TransferStep.START, TransferStep.TIDY)
     if step is TransferStep.STOP and stored.dependants:
-        return (TransferStep.STOP, TransferStep.START, TransferStep.TIDY)
-    return (TransferStep.START, TransferStep.TIDY) if stored.is_halted or stored.queued else (TransferStep.TIDY,)
+        return (TransferStep.STOP, TransferStep.START, TransferStep.TIDY)  # see `_finish_stops`
+    if stored.is_halted or stored.queued:
+        return (TransferStep.START, TransferStep.TIDY)
+    return (TransferStep.TIDY,)
 
 
 def expired(stored: StoredTransfer, now_s: float) -> StoredTransfer:
-    """The transfer after its stop has reached its deadline, or else unchanged."""
+    """Fail the transfer if its stop has reached the deadline. Otherwise return it unchanged."""
     if not stored.deadline_s or now_s < stored.deadline_s:
         return stored
     limit = duration_text(stored.stop_s)
@@ -228,262 +284,283 @@ def why_not_cancellable(stored: StoredTransfer) -> str:
     transfer = stored.transfer
     if transfer.kind is TransferKind.BACKUP:
         return "its snapshot is confirmed" if transfer.step in (TransferStep.TIDY, TransferStep.DONE) else ""
-    is_late = transfer.step is TransferStep.PIN or TransferStep.PIN not in stored.steps
-    return f"the copy on {transfer.target} is complete, and its services start there" if is_late else ""
+    has_reached_pin = transfer.step is TransferStep.PIN or TransferStep.PIN not in stored.steps
+    return f"the copy on {transfer.target} is complete, and its services start there" if has_reached_pin else ""
 
 
 def abandoned(stored: StoredTransfer, error: str, now_s: float) -> StoredTransfer:
-    """End a transfer whose stored state cannot be trusted. Nothing more is done for it but to remove its jobs."""
+    """End a transfer whose stored state cannot be trusted. Nothing more is done for it but to remove its jobs.
+
+    It takes no way back, because that could overwrite data that is newer than the stored state.
+    """
     transfer = stored.transfer
-    stored = _with(stored, error=transfer.error or error, failed_step=transfer.failed_step or transfer.step)
-    return _next(replace(stored, outcome=TransferState.FAILED, steps=(), is_halted=False, deadline_s=0.0), now_s)
+    stored = _with_view(stored, error=transfer.error or error, failed_step=transfer.failed_step or transfer.step)
+    return _next_step(replace(stored, outcome=TransferState.FAILED, steps=(), is_halted=False, deadline_s=0.0), now_s)
 
 
-def is_live(stored: StoredTransfer, cargo: TransferItem) -> bool:
-    """Whether the transfer writes to the very copy that the volume's services use."""
-    return stored.transfer.kind is TransferKind.RESTORE and cargo.home_id in ("", stored.target_of(cargo)[0])
+# --- Steps without jobs: up to the stop
 
 
-def is_worth_saving(stored: StoredTransfer, cargo: TransferItem) -> bool:
-    """False for the remains of an interrupted move, which no service has ever used."""
-    return is_live(stored, cargo) or not cargo.was_partial
-
-
-def needs_saving(stored: StoredTransfer, space: Space) -> bool:
-    """A stack's volume is saved even if it is empty, since the others can only be undone together with it."""
-    return space.exists and (not space.is_empty or bool(stored.transfer.stack and TransferStep.SAVE in stored.steps))
-
-
-# --- Steps without jobs
-
-
-def _seen(facts: TransferFacts) -> TransferObservation:
+def _observation(facts: TransferFacts) -> TransferObservation:
+    """The observation, in a step that `needs_observation`."""
     assert facts.observed is not None
     return facts.observed
 
 
-def _names(users: Iterable[User]) -> str:
-    return listing(sorted(one.name for one in users))
-
-
-def _node_trouble(observed: TransferObservation, id: str, name: str) -> str:
-    why = observed.nodes.get(id, "has left the Swarm")
-    return f"node {name} {why}" if why else ""
-
-
-def unmanaged_refusal(observed: TransferObservation) -> str:
-    """Why skep cannot stop all users, or ""."""
-    names = _names(one for one in observed.users if one.is_active and not one.is_managed)
-    return f"skep does not manage {names}, and cannot stop it for the copy. Stop it, or adopt it" if names else ""
-
-
-def _obstacle(stored: StoredTransfer, observed: TransferObservation) -> str:
-    """Why the services must not be stopped, or need not stay so."""
-    troubles = [_node_trouble(observed, id, name) for id, name in watched_nodes(stored).items()]
-    return next(filter(None, (*troubles, _repinned(stored, observed), unmanaged_refusal(observed))), "")
-
-
-def _repinned(stored: StoredTransfer, observed: TransferObservation) -> str:
-    if observed.strays and stored.transfer.kind is not TransferKind.RESTORE:
-        volume, node = min(observed.strays.items())
-        return f"a service of volume {volume} has started on node {node} meanwhile, without its data"
-    for cargo in stored.items:
-        if observed.pins.get(cargo.volume, "") not in ("", cargo.home_id or stored.target_of(cargo)[0]):
-            return f"volume {cargo.volume} was pinned to another node meanwhile"
-    return observed.placement_fault
-
-
-def _if_harmless(stored: StoredTransfer, facts: TransferFacts, then: StoredTransfer) -> Turn:
-    """Go on to a state that replaces containers, unless that would delete their data."""
-    if (check := facts.stop_check) is None:
+def _if_stop_is_harmless(stored: StoredTransfer, facts: TransferFacts, next_state: StoredTransfer) -> Turn:
+    """Go on to a state that replaces containers, unless that would delete data in their anonymous volumes."""
+    check = facts.stop_check
+    if check is None:
         return PREPARE_STOP
-    return failed(stored, check.refusal, facts.now_s) if check.refusal else _warned(then, check.warning)
-
-
-def _warned(stored: StoredTransfer, warning: str) -> StoredTransfer:
-    return _with(stored, warning="; ".join(filter(None, dict.fromkeys((stored.transfer.warning, warning)))))
+    if check.refusal:
+        return failed(stored, check.refusal, facts.now_s)
+    return _with_warning(next_state, check.warning)
 
 
 def _begin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    begun = _next(stored, facts.now_s)
-    return _if_harmless(stored, facts, begun) if TransferStep.CONSTRAIN in stored.steps else begun
+    """QUEUED: enter the first step."""
+    begun = _next_step(stored, facts.now_s)
+    if TransferStep.CONSTRAIN in stored.steps:  # a new constraint may restart the services
+        return _if_stop_is_harmless(stored, facts, begun)
+    return begun
 
 
 def _constrain(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    observed = _seen(facts)
-    if obstacle := _obstacle(stored, observed):
+    """CONSTRAIN: wait until the driver has tied every service to the source, so that none starts on the target."""
+    observed = _observation(facts)
+    if obstacle := safeguards.stop_obstacle(stored, observed):
         return failed(stored, obstacle, facts.now_s)
     if observed.loose:
         return Wait(f"pinning {listing(list(observed.loose))} to {stored.transfer.source}, after any release", WAIT_S)
-    return _next(stored, facts.now_s)
+    return _next_step(stored, facts.now_s)
 
 
 def _wait(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    observed = _seen(facts)
-    stops = TransferStep.STOP in stored.steps
-    if stops and (obstacle := _obstacle(stored, observed)):
+    """WAIT: let the runs and jobs that use the volumes end. Then begin the stop, if the transfer has one."""
+    observed = _observation(facts)
+    will_stop = TransferStep.STOP in stored.steps
+    if will_stop and (obstacle := safeguards.stop_obstacle(stored, observed)):
         return failed(stored, obstacle, facts.now_s)
-    if observed.dependants != stored.dependants:
+    if observed.dependants != stored.dependants:  # the order of the stop is stored before the stop begins
         return replace(stored, dependants=observed.dependants)
-    if busy := _names(one for one in observed.users if one.is_busy):
+    if busy := names_of(user for user in observed.users if user.is_busy):
         return Wait(f"waiting until {busy} has ended", WAIT_S)
-    return _halt(stored, facts) if stops else _next(stored, facts.now_s)
+    return _begin_stop(stored, facts) if will_stop else _next_step(stored, facts.now_s)
 
 
-def _halt(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    observed = _seen(facts)
-    kind = stored.transfer.kind
-    if kind is not TransferKind.RESTORE and (releasing := _names(one for one in observed.users if one.is_releasing)):
+def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """Ask for the stop of the services, once nothing else would prolong their outage."""
+    observed = _observation(facts)
+    is_restore = stored.transfer.kind is TransferKind.RESTORE
+    # The start after the stop would finish or repeat a release.
+    if not is_restore and (releasing := names_of(user for user in observed.users if user.is_releasing)):
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
-    if rival := _rival(stored, facts):
-        return Wait(rival)
-    deadline_s = 0.0 if kind is TransferKind.RESTORE else facts.now_s + stored.stop_s
+    if conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created):
+        return Wait(conflict)
+    # A restore has no deadline, because its services must not start on a half-written copy.
+    deadline_s = 0.0 if is_restore else facts.now_s + stored.stop_s
     halted = replace(stored, is_halted=True, halted_s=facts.now_s, deadline_s=deadline_s)
     for name in given_up(stored, observed):
-        halted = _warned(halted, f"{name} had ended, and stays so. To run it, deploy its stack again")
-    return _if_harmless(stored, facts, _next(_with(halted, services=stopped_services(stored, observed)), facts.now_s))
+        halted = _with_warning(halted, f"{name} had ended, and stays so. To run it, deploy its stack again")
+    halted = _with_view(halted, services=stopped_services(stored, observed))
+    return _if_stop_is_harmless(stored, facts, _next_step(halted, facts.now_s))
 
 
 def _stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """STOP: wait until all users of the volumes have stopped, each after the workloads that depend on it."""
     if stored.outcome:
         return _finish_stops(stored, facts)
-    observed = _seen(facts)
-    if obstacle := _obstacle(stored, observed):
+    observed = _observation(facts)
+    if obstacle := safeguards.stop_obstacle(stored, observed):
         return failed(stored, obstacle, facts.now_s)
-    if (queued := turns.queued_to_stop(stored, observed)) != stored.queued:
+    queued = turns.queued_to_stop(stored, observed)
+    if queued != stored.queued:
         return replace(stored, queued=queued)
-    due = (user for user in observed.users if user.name not in queued)
-    if awaited := _names(user for user in due if user.is_active or user.is_unsettled):
-        return Wait(f"waiting for {awaited} to stop", stored.stop_s)
-    if observed.is_blank:
+    if stopping := names_of(user for user in observed.users if user.may_run and user.name not in queued):
+        return Wait(f"waiting for {stopping} to stop", stored.stop_s)
+    if observed.targets_lack_volumes:  # there is nothing to measure, so the outage is spared these jobs
         stored = replace(stored, steps=tuple(step for step in stored.steps if step is not TransferStep.MEASURE))
-    return _next(replace(stored, marks=tuple(sorted(observed.marks)), term=facts.term), facts.now_s)
+    # From here on, any other task shows that a service was started during the copy.
+    stopped = replace(stored.with_task_ids(observed.marks), term=facts.term)
+    return _next_step(stopped, facts.now_s)
 
 
 def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """A stop cannot be called off. A dependency would look ready, and then end while its dependants start."""
-    due = {*turns.needed_by(stored.dependants)}.difference(stored.queued)
-    awaited = _names(user for user in _seen(facts).users if user.name in due and (user.is_active or user.is_unsettled))
-    if awaited and abs(facts.now_s - stored.since_s) < STUCK_S:
-        return Wait(f"waiting for {awaited} to stop")
-    return _next(stored, facts.now_s)
+    """STOP on the way back: wait a while for the dependencies that were already told to stop.
+
+    A stop cannot be called off. Such a dependency would look ready, and then end while its dependants start.
+    """
+    told_to_stop = {*turns.needed_by(stored.dependants)}.difference(stored.queued)
+    stopping = names_of(user for user in _observation(facts).users if user.name in told_to_stop and user.may_run)
+    if stopping and abs(facts.now_s - stored.since_s) < STUCK_S:  # `abs`: the clock may have been set back
+        return Wait(f"waiting for {stopping} to stop")
+    return _next_step(stored, facts.now_s)
+
+
+# --- Steps without jobs: loading dumps
 
 
 def _mark(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """The driver has set the marks of this state before it asks for the next one."""
-    return _earlier_writer(stored, facts.others, stored.items) or _next(stored, facts.now_s)
+    """MARK: wait until no earlier job can write the volumes, so that dumps may be loaded into them.
+
+    They are marked as partial by now: the driver sets the marks of a state before it asks for the next one.
+    """
+    return _wait_for_writer(stored, facts, stored.items) or _next_step(stored, facts.now_s)
+
+
+def _wait_for_writer(stored: StoredTransfer, facts: TransferFacts, items: Iterable[TransferItem]) -> Wait | None:
+    """The wait for an earlier job that may still write the target of any of these items, or None if there is none."""
+    why = safeguards.earlier_writer(stored, facts.others, items)
+    return Wait(why, END_S) if why else None
 
 
 def _load(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """The restore of the stack limits the time of its load, and cancels the transfer if that fails."""
-    observed = _seen(facts)
-    if why := _breach(stored, observed, facts.term) or _obstacle(stored, observed):
+    """LOAD: keep the services stopped until the restore of the stack has loaded its dumps.
+
+    The wait needs no limit. That restore limits the time of its load, and cancels the transfer if the load fails.
+    """
+    observed = _observation(facts)
+    why = safeguards.why_copy_is_invalid(stored, observed, facts.term) or safeguards.stop_obstacle(stored, observed)
+    if why:
         return failed(stored, why, facts.now_s)
-    return _next(stored, facts.now_s) if stored.is_loaded else Wait()
+    return _next_step(stored, facts.now_s) if stored.is_loaded else Wait()
 
 
-def _home_of(stored: StoredTransfer, cargo: TransferItem) -> tuple[str, str]:
-    """The ID and name of the node on which the volume's services start."""
-    target = stored.target_of(cargo)
-    has_moved = cargo.fill == "pinned" or is_live(stored, cargo) or (target[0] and not stored.outcome)
-    return target if has_moved else (cargo.home_id, cargo.home)
+# --- Steps without jobs: the pin
 
 
-def _home_trouble(stored: StoredTransfer, observed: TransferObservation) -> str:
-    return next(filter(None, (_node_trouble(observed, *_home_of(stored, cargo)) for cargo in stored.items)), "")
+def _start_node(stored: StoredTransfer, item: TransferItem) -> tuple[str, str]:
+    """The ID and name of the node on which the volume's services start: its target, or else its home."""
+    target_id, target = stored.target_of(item)
+    is_committed = item.fill == "pinned" or writes_live_copy(stored, item)
+    is_bound_for_target = bool(target_id) and not stored.outcome
+    if is_committed or is_bound_for_target:
+        return target_id, target
+    return item.home_id, item.home
+
+
+def _start_node_trouble(stored: StoredTransfer, observed: TransferObservation) -> str:
+    """Why a node on which the services start takes no containers, or ""."""
+    for item in stored.items:
+        if trouble := safeguards.node_trouble(observed, *_start_node(stored, item)):
+            return trouble
+    return ""
 
 
 def due_pins(stored: StoredTransfer, facts: TransferFacts) -> dict[str, str]:
-    """The node to which each volume must be pinned now."""
-    if stored.transfer.step is TransferStep.CONSTRAIN:
-        return {one.volume: one.home_id for one in stored.items if one.volume not in _seen(facts).labels}
-    if stored.transfer.step is not TransferStep.PIN or not stored.on_swarm or _pin_blocker(stored, facts):
+    """The pins that the driver must set now: the ID of a node, by volume. Those that are in place are left out."""
+    step = stored.transfer.step
+    if step is TransferStep.CONSTRAIN:
+        return {item.volume: item.home_id for item in stored.items if item.volume not in _observation(facts).labels}
+    if step is not TransferStep.PIN or not stored.on_swarm or _wait_before_pin(stored, facts):
         return {}
-    existing = (cargo for cargo in stored.items if cargo.fill or not cargo.is_new)  # a pin would pass for data
-    observed = _seen(facts)
-    homes = {cargo.volume: _home_of(stored, cargo)[0] for cargo in existing}
-    return {volume: id for volume, id in homes.items() if id in observed.nodes and observed.labels.get(volume) != id}
+    observed = _observation(facts)
+    # A volume that was never created gets no pin, because a pin would pass for data.
+    existing = (item for item in stored.items if item.fill or not item.is_new)
+    node_ids = {item.volume: _start_node(stored, item)[0] for item in existing}
+    return {volume: id for volume, id in node_ids.items() if id in observed.nodes and observed.labels.get(volume) != id}
 
 
-def _pin_blocker(stored: StoredTransfer, facts: TransferFacts) -> Wait | None:
-    used = [cargo for cargo in stored.items if not stored.outcome or cargo.fill == "undone"]
-    return _earlier_writer(stored, facts.others, used)
+def _wait_before_pin(stored: StoredTransfer, facts: TransferFacts) -> Wait | None:
+    """The wait for a job that may still write a copy that services are about to use, or None if there is none."""
+    # On the way back, the only written copies that get used are those that were undone.
+    used = [item for item in stored.items if not stored.outcome or item.fill == "undone"]
+    return _wait_for_writer(stored, facts, used)
 
 
 def _pin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    can_return = not stored.outcome and not any(is_live(stored, one) or one.fill == "pinned" for one in stored.items)
-    trouble = _home_trouble(stored, _seen(facts)) or _seen(facts).placement_fault
+    """PIN: wait until the driver has set the `due_pins`. This is the last chance to return to the old node."""
+    observed = _observation(facts)
+    is_committed = any(writes_live_copy(stored, item) or item.fill == "pinned" for item in stored.items)
+    can_return = not stored.outcome and not is_committed
+    trouble = _start_node_trouble(stored, observed) or observed.placement_fault
     if can_return and trouble:
         return failed(stored, trouble, facts.now_s)
-    if blocker := _pin_blocker(stored, facts):
-        return blocker
+    if wait := _wait_before_pin(stored, facts):
+        return wait
     if due_pins(stored, facts):
         return Wait()
     if not stored.outcome:
-        must_hold = any(cargo.awaits and not cargo.fill for cargo in stored.items)
-        stored = replace(stored, cargo=tuple(replace(one, fill="pinned") for one in stored.items))
-        if must_hold:  # the volume's document must hold its services before the stop ends
+        newly_awaits_dump = any(item.awaits and not item.fill for item in stored.items)
+        stored = stored.with_items(replace(item, fill="pinned") for item in stored.items)
+        if newly_awaits_dump:
+            # Stay in this step once more. The volume's document must keep its services stopped before this stop ends.
             return stored
-    return _next(stored, facts.now_s)
+    return _next_step(stored, facts.now_s)
+
+
+# --- Steps without jobs: from the start to the end
 
 
 def _start(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """START: wait until the stopped services run again. The stop was lifted when this step began."""
     if stored.queued:
-        return _start_next(stored, facts)
-    observed = _seen(facts)
+        return _start_dependants(stored, facts)
+    observed = _observation(facts)
     transfer = stored.transfer
-    awaited = _names(one for one in observed.users if one.name in transfer.services and one.is_wanted and not one.is_up)
-    if not awaited:
-        return (
-            _stay_up(stored, facts)
-            if any(one.is_up and one.name in transfer.services for one in observed.users)
-            else _next(stored, facts.now_s)
-        )
-    if transfer.outage_s:
-        return _with(stored, outage_s=0.0)
-    if trouble := _home_trouble(stored, observed):
-        back = f"`skep volume pin {transfer.volume} {transfer.source} --force`"
-        way = f". To return to the old copy, without what it may have written since, run {back}"
-        has_moved = transfer.kind is TransferKind.MOVE and not stored.outcome
-        return failed(stored, f"{awaited} waits for its data, because {trouble}{way if has_moved else ''}", facts.now_s)
-    place = "" if transfer.stack else f" on {_home_of(stored, stored.items[0])[1]}, which has its data"
-    return Wait(f"waiting for {awaited} to run{place}", STALL_S)
+    services = [user for user in observed.users if user.name in transfer.services]
+    down = names_of(user for user in services if user.is_wanted and not user.is_up)
+    if not down:
+        if any(user.is_up for user in services):
+            return _stay_up(stored, facts)
+        return _next_step(stored, facts.now_s)  # none is meant to run any longer
+    if transfer.outage_s:  # a service was up and has crashed, so the outage goes on
+        return _with_view(stored, outage_s=0.0)
+    if trouble := _start_node_trouble(stored, observed):
+        error = f"{down} waits for its data, because {trouble}"
+        if transfer.kind is TransferKind.MOVE and not stored.outcome:
+            command = f"`skep volume pin {transfer.volume} {transfer.source} --force`"
+            error += f". To return to the old copy, without what it may have written since, run {command}"
+        return failed(stored, error, facts.now_s)
+    place = "" if transfer.stack else f" on {_start_node(stored, stored.items[0])[1]}, which has its data"
+    return Wait(f"waiting for {down} to run{place}", STALL_S)
 
 
-def _start_next(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """Start the dependants whose turn has come. In the end they start without a dependency that does not return."""
-    observed = _seen(facts)
+def _start_dependants(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """Start the queued workloads whose dependencies are ready. In the end they start without one that stays down."""
+    observed = _observation(facts)
     waited_s = abs(facts.now_s - stored.turn_s)
     waiting = turns.awaited(stored, observed, waited_s)
-    if len(waiting) < len(stored.queued):
+    if len(waiting) < len(stored.queued):  # a workload starts by leaving the queue
         return replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
+    # The dependencies that were started, and are not ready.
     late = sorted({name for names in waiting.values() for name in names}.difference(waiting))
-    limit_s = END_S if _home_trouble(stored, observed) else STALL_S
+    limit_s = END_S if _start_node_trouble(stored, observed) else STALL_S
     held = listing([*waiting])
     if waited_s < limit_s:
         return Wait(f"waiting for {listing(late)} to be ready before starting {held}")
     warning = f"{listing(late)} was not ready after {duration_text(limit_s)}, so {held} started without it"
-    return _warned(replace(stored, dependants=turns.without_needs(stored.dependants, late)), warning)
+    return _with_warning(replace(stored, dependants=turns.without_needs(stored.dependants, late)), warning)
 
 
 def _stay_up(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    """A database that rejects its new copy runs for a moment too."""
+    """Note the end of the outage. On a new copy, also wait until the same tasks have run for UP_S.
+
+    A database that rejects its new copy runs for a moment too.
+    """
     transfer = stored.transfer
-    age_s = facts.now_s - stored.halted_s
+    observed = _observation(facts)
+    since_stop_s = facts.now_s - stored.halted_s
     services = listing(list(transfer.services))
-    if not transfer.outage_s or not set(_seen(facts).marks) <= set(stored.marks):
-        restarted = _with(replace(stored, marks=tuple(sorted(_seen(facts).marks))), outage_s=age_s)
-        return restarted if facts.idle_s < STALL_S else Wait(f"{services} keeps restarting", STALL_S)
-    if transfer.kind is TransferKind.BACKUP or stored.outcome or not 0 <= age_s - transfer.outage_s < UP_S:
-        return _next(stored, facts.now_s)
-    return Wait(f"checking that {services} {'stays' if len(transfer.services) == 1 else 'stay'} up", STALL_S + UP_S)
+    has_just_come_up = not transfer.outage_s or safeguards.has_new_tasks(stored, observed)
+    if has_just_come_up:
+        if facts.idle_s >= STALL_S:
+            return Wait(f"{services} keeps restarting", STALL_S)  # which `advance` turns into a failure at once
+        return _with_view(stored.with_task_ids(observed.marks), outage_s=since_stop_s)
+    is_on_new_copy = transfer.kind is not TransferKind.BACKUP and not stored.outcome
+    up_s = since_stop_s - transfer.outage_s  # negative if the clock was set back
+    if is_on_new_copy and 0 <= up_s < UP_S:
+        return Wait(f"checking that {services} {'stays' if len(transfer.services) == 1 else 'stay'} up", STALL_S + UP_S)
+    return _next_step(stored, facts.now_s)
 
 
 def _end(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    empty = [cargo.volume for cargo in stored.items if cargo.size_bytes == 0]
+    """DONE: give the transfer its final state. A backup of an empty volume succeeds with a warning."""
+    empty = [item.volume for item in stored.items if item.size_bytes == 0]
     if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and empty:
-        stored = _warned(stored, f"{', '.join(empty)}: {EMPTY_SNAPSHOT}" if stored.transfer.stack else EMPTY_SNAPSHOT)
-    return _with(stored, state=stored.outcome or TransferState.SUCCEEDED)
+        warning = f"{', '.join(empty)}: {EMPTY_SNAPSHOT}" if stored.transfer.stack else EMPTY_SNAPSHOT
+        stored = _with_warning(stored, warning)
+    return _with_view(stored, state=stored.outcome or TransferState.SUCCEEDED)
 
 
 _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Turn]] = {
@@ -497,201 +574,204 @@ _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Turn]] =
     TransferStep.START: _start,
     TransferStep.DONE: _end,
 }
+"""The function that decides each step without jobs. `_run_jobs` decides all others."""
 
 # --- Steps with jobs
 
 
-def _pending(stored: StoredTransfer) -> list[TransferItem]:
-    """The volumes for which the present step has yet to succeed."""
-
-    def has_work(one: TransferItem) -> bool:
-        is_copied = bool(one.snapshot) and not one.is_dump
-        work = {
-            TransferStep.INIT: not stored.has_repository,
-            TransferStep.LOCK: one.must_save,
-            TransferStep.READ: is_copied and one.must_save and is_worth_saving(stored, one) and not one.is_read,
-            TransferStep.MEASURE: bool(one.snapshot or one.is_dump or stored.transfer.kind is TransferKind.MOVE)
-            and is_worth_saving(stored, one),
-            TransferStep.SAVE: one.must_save and is_worth_saving(stored, one),
-            TransferStep.READ_BACK: bool(one.saved) and not one.is_read_back,
-            TransferStep.KEEP: bool(one.saved),
-            TransferStep.FIRST_RESTORE: bool(one.snapshot),
-            TransferStep.FIRST_BACKUP: not one.is_running,
-            TransferStep.BACKUP: not stored.transfer.stack or one.volume in guarded_volumes(stored),
-            TransferStep.RESTORE: is_copied or bool(one.scratch),
-            TransferStep.UNDO: is_live(stored, one)
-            and one.fill == "partial"
-            and bool(one.saved)
-            and not one.was_partial,
-            TransferStep.TIDY: stored.has_drafts,
-        }
-        return work.get(stored.transfer.step, True)
-
-    return [one for one in stored.items if not one.is_done and has_work(one)]
-
-
-def _work(stored: StoredTransfer, facts: TransferFacts) -> Turn:
-    step = stored.transfer.step
-    now_s = facts.now_s
-    if facts.observed and (breach := _breach(stored, facts.observed, facts.term)):
-        # A service may have written since the data was saved, so a return to that snapshot would lose more.
-        is_touched = step is TransferStep.RESTORE and stored.transfer.kind is TransferKind.RESTORE
-        cargo = tuple(replace(one, was_partial=one.was_partial or is_touched) for one in stored.items)
-        return failed(replace(stored, cargo=cargo), breach, now_s)
+def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """Decide a step that runs a restic job for each volume: launch the jobs, watch them, and take their outcomes."""
+    # This comes first, so that no outcome is accepted after a service has run beside its job.
+    if facts.observed and (why := safeguards.why_copy_is_invalid(stored, facts.observed, facts.term)):
+        if stored.transfer.step is TransferStep.RESTORE and stored.transfer.kind is TransferKind.RESTORE:
+            # This rules out the UNDO. A service may have written since the data was saved, so it would lose more.
+            stored = stored.with_items(replace(item, was_partial=True) for item in stored.items)
+        return failed(stored, why, facts.now_s)
     for job in stored.jobs:
-        if (state := facts.jobs.get(job.name)) and state.outcome:
-            jobs = tuple(one for one in stored.jobs if one != job)
-            stored = replace(stored, jobs=jobs, spent=(*stored.spent, replace(job, has_ended=not state.may_run)))
-            if isinstance(state.outcome, JobFailure):
-                return _after_failure(stored, job, state.outcome, now_s)
-            if isinstance(state.outcome, Space) and (surprise := _surprise(stored, job.volume, state.outcome)):
-                return failed(stored, surprise, now_s)
-            stored = _after_success(stored, job, state.outcome)
-            return stored if _pending(stored) else _next(stored, now_s)
-    return _watch(stored, facts) if stored.jobs else _launch(stored, facts)
+        state = facts.jobs.get(job.name)
+        if state and state.outcome:  # one outcome in each decision
+            stored = _with_spent(stored, job, has_ended=not state.may_run)
+            return _after_outcome(stored, job, state.outcome, facts.now_s)
+    return _watch_jobs(stored, facts) if stored.jobs else _launch_jobs(stored, facts)
 
 
-def _surprise(stored: StoredTransfer, volume: str, space: Space) -> str:
-    """Why a stack's volume must not be filled after all, or "". Nobody has agreed to the loss of its data."""
-    cargo = next(cargo for cargo in stored.items if cargo.volume == volume)
-    is_unsaved = bool(stored.transfer.stack) and not cargo.must_save and TransferStep.SAVE not in stored.steps
-    if (cargo.loads_in_place or is_unsaved) and space.exists and not space.is_empty:
-        return f"volume {volume} on {cargo.target} has got data since the plan. It is untouched"
-    return ""
+def _pending_items(stored: StoredTransfer) -> list[TransferItem]:
+    """The volumes for which the present step has yet to succeed."""
+    return [item for item in stored.items if not item.is_done and _needs_job(stored, item)]
 
 
-def _breach(stored: StoredTransfer, observed: TransferObservation, term: int) -> str:
-    """Why the copy that is being made cannot count, or ""."""
-    if moved := _repinned(stored, observed):
-        return moved
-    if not stored.is_halted:
-        return ""
-    active = _names(one for one in observed.users if one.is_active and not one.is_bystander)
-    if active or not set(observed.marks) <= set(stored.marks):
-        return f"{active or 'a service'} was started during the copy, and may have written to the volume"
-    is_unseen = not stored.on_swarm and stored.transfer.step is TransferStep.BACKUP and term != stored.term
-    return "the server restarted during the copy, so skep has not seen its containers stay stopped" if is_unseen else ""
+def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
+    """Whether the present step has anything to do for this volume."""
+    transfer = stored.transfer
+    comes_from_snapshot = bool(item.snapshot) and not item.is_dump
+    gets_data = bool(item.snapshot) or item.is_dump or transfer.kind is TransferKind.MOVE
+    overwrites_data = item.must_save and is_worth_saving(stored, item)
+    is_half_written = writes_live_copy(stored, item) and item.fill == "partial"
+    has_whole_save = bool(item.saved) and not item.was_partial
+    by_step = {
+        TransferStep.INIT: not stored.has_repository,
+        TransferStep.LOCK: item.must_save,
+        TransferStep.READ: comes_from_snapshot and overwrites_data and not item.is_read,
+        TransferStep.MEASURE: gets_data and is_worth_saving(stored, item),
+        TransferStep.SAVE: overwrites_data,
+        TransferStep.READ_BACK: bool(item.saved) and not item.is_read_back,
+        TransferStep.KEEP: bool(item.saved),
+        TransferStep.FIRST_RESTORE: bool(item.snapshot),
+        TransferStep.FIRST_BACKUP: not item.is_running,
+        # A stack has this step twice: for its stopped volumes, and then for its running ones.
+        TransferStep.BACKUP: not transfer.stack or item.volume in guarded_volumes(stored),
+        TransferStep.RESTORE: comes_from_snapshot or bool(item.scratch),
+        TransferStep.UNDO: is_half_written and has_whole_save,
+        TransferStep.TIDY: stored.has_drafts,
+    }
+    return by_step.get(transfer.step, True)
 
 
-def _watch(stored: StoredTransfer, facts: TransferFacts) -> Wait:
-    states = [state for job in stored.jobs if (state := facts.jobs.get(job.name))]
-    troubled = next((one for one in states if one.detail), None)
-    is_urgent = bool(stored.deadline_s) or stored.transfer.step is TransferStep.TIDY
-    limit_s = STUCK_S if troubled and troubled.has_started and is_urgent else STALL_S
-    message = stored.transfer.message
-    return Wait(f"{message}: {troubled.detail}" if troubled else message, limit_s)
-
-
-def _launch(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+    """List jobs for the pending volumes, once their targets and the repository are free. The driver creates them."""
     step = stored.transfer.step
-    pending = _pending(stored)
+    pending = _pending_items(stored)
     if not pending:
-        return _next(stored, facts.now_s)
+        return _next_step(stored, facts.now_s)
     if step in RESTORES and (reads := _missing_reads(stored)):
-        return _next(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
-    if 0 < stored.retry_s - facts.now_s <= RETRY_S:
+        return _next_step(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
+    if 0 < stored.retry_s - facts.now_s <= RETRY_S:  # a later time means that the clock was set back
         return Wait(f"{stored.transfer.message}: about to try again")
-    if step is TransferStep.UNDO:  # a dead node must not keep the others from their data
-        pending = [cargo for cargo in pending if not _earlier_writer(stored, facts.others, [cargo])] or pending
-    written = pending if step is TransferStep.UNDO else stored.items
-    if (step in RESTORES or step is TransferStep.SAVE) and (writer := _earlier_writer(stored, facts.others, written)):
-        return writer
-    if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts)):
-        return Wait(rival)
-    pending = pending[:1] if step in EXCLUSIVE else pending
-    jobs = tuple(new_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
-    for one in pending if step in RESTORES else ():
-        stored = _with_cargo(stored, one.volume, fill="partial")
-    has_drafts = stored.has_drafts or (step in BACKUPS and not set_of(stored))
-    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=has_drafts)
+    must_be_free: Sequence[TransferItem] = stored.items
+    if step is TransferStep.UNDO:
+        # The volumes that are free go first: a dead node must not keep the others from their data.
+        pending = [item for item in pending if not _wait_for_writer(stored, facts, [item])] or pending
+        must_be_free = pending
+    uses_target = step in RESTORES or step is TransferStep.SAVE
+    if uses_target and (wait := _wait_for_writer(stored, facts, must_be_free)):
+        return wait
+    takes_lock = step in BACKUPS or step in EXCLUSIVE
+    if takes_lock and (conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created)):
+        return Wait(conflict)
+    return _with_new_jobs(stored, pending[:1] if step in EXCLUSIVE else pending)
 
 
 def _missing_reads(stored: StoredTransfer) -> list[TransferStep]:
-    """The reads that must precede the first write. The steps that release 0.3.0 has stored lack them."""
-    if any(cargo.fill for cargo in stored.items):
+    """The reads that must still precede the first write. The steps that release 0.3.0 has stored lack them."""
+    has_written = any(item.fill for item in stored.items)
+    if has_written:
         return []
     reads = (step for step in steps_of(stored.transfer.kind) if step in (TransferStep.READ, TransferStep.READ_BACK))
-    return [step for step in reads if _pending(_with(stored, step=step))]
+    return [step for step in reads if _pending_items(_with_view(stored, step=step))]
 
 
-def _earlier_writer(
-    stored: StoredTransfer, others: Sequence[StoredTransfer], cargo: Iterable[TransferItem]
-) -> Wait | None:
-    """A job that was given up may still write to the target, for as long as its node is cut off."""
-    transfer = stored.transfer
-    targets = {item.volume: stored.target_of(item) for item in cargo}
-    spent = (job for one in (stored, *others) if one.transfer.cluster == transfer.cluster for job in one.spent)
-    for job in (job for job in spent if not job.is_sealed):
-        if job.step in RESTORES and job.volume in targets and job.node == targets[job.volume][0]:
-            return Wait(f"waiting until job {job.name} on {targets[job.volume][1]} has certainly ended", END_S)
-    return None
+def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> StoredTransfer:
+    """Add a job for each item. What the jobs may leave behind is stored with them, before any of them exists."""
+    step = stored.transfer.step
+    jobs = tuple(new_job(stored, item, stored.serial + number) for number, item in enumerate(items, 1))
+    if step in RESTORES:
+        for item in items:
+            stored = _with_item(stored, item.volume, fill="partial")
+    leaves_drafts = step in BACKUPS and not set_of(stored)  # retention removes the unused parts of a set
+    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or leaves_drafts)
 
 
-def _rival(stored: StoredTransfer, facts: TransferFacts) -> str:
-    """Why the transfer must wait for its repository, or "". No job waits for restic's lock during an outage."""
-    repository = stored.transfer.repository
-    others = facts.others
-    if repository in facts.being_created:
-        return f"waiting until repository {repository} is created"
-    is_exclusive = stored.transfer.step in EXCLUSIVE or (
-        stored.transfer.step is TransferStep.WAIT and _will_keep(stored)
-    )
-    for one in (one for one in others if one.transfer.repository == repository):
-        step = one.transfer.step
-        shares = (step in BACKUPS and bool(one.jobs)) or (
-            bool(one.deadline_s) and step in (TransferStep.STOP, TransferStep.BACKUP)
-        )
-        is_reserved = one.is_halted and _will_keep(one) and not stored.is_halted
-        if (step in EXCLUSIVE and one.jobs) or (is_exclusive and shares) or is_reserved:
-            return f"waiting for {subject_of(one.transfer)} in repository {repository}"
-    return ""
+def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
+    """Wait for the jobs. One that reports errors gets less time if services wait for it, or if it only cleans up."""
+    message = stored.transfer.message
+    states = (facts.jobs.get(job.name) for job in stored.jobs)
+    troubled = next((state for state in states if state and state.detail), None)
+    if troubled is None:
+        return Wait(message, STALL_S)
+    gives_up_early = bool(stored.deadline_s) or stored.transfer.step is TransferStep.TIDY
+    return Wait(f"{message}: {troubled.detail}", STUCK_S if troubled.has_started and gives_up_early else STALL_S)
 
 
-def _will_keep(stored: StoredTransfer) -> bool:
-    """Whether it has yet to confirm a snapshot of the data that it overwrites."""
-    return TransferStep.KEEP in (stored.transfer.step, *stored.steps) and any(one.must_save for one in stored.items)
+# --- The outcomes of jobs
 
 
-def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome) -> StoredTransfer:
-    step = job.step
-    volume = job.volume
-    stored, is_first = _with_cargo(stored, volume, is_done=True), volume == stored.items[0].volume
+def _with_spent(stored: StoredTransfer, job: StoredJob, *, has_ended: bool) -> StoredTransfer:
+    """Move a job that has an outcome to those that the driver removes. On a dead node, it may not have ended."""
+    others = tuple(other for other in stored.jobs if other != job)
+    return replace(stored, jobs=others, spent=(*stored.spent, replace(job, has_ended=has_ended)))
+
+
+def _after_outcome(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome, now_s: float) -> StoredTransfer:
+    """The state after one job's outcome. The step ends with the success of its last volume."""
+    if isinstance(outcome, JobFailure):
+        return _after_failure(stored, job, outcome, now_s)
+    if isinstance(outcome, Space) and (why := safeguards.unexpected_data(stored, job.volume, outcome)):
+        return failed(stored, why, now_s)
+    stored = _with_item(stored, job.volume, is_done=True)
     if isinstance(outcome, Space):
-        if stored.transfer.kind is TransferKind.RESTORE:  # the target may have been empty at the time of the plan
-            stored = replace(stored, steps=(TransferStep.READ, *stored.steps))
-        return _with_cargo(stored, volume, must_save=needs_saving(stored, outcome))
-    if not isinstance(outcome, Snapshot):
-        stored = _with_cargo(stored, volume, fill="undone") if step is TransferStep.UNDO else stored
-        stored = _with_cargo(stored, volume, is_read=True) if step is TransferStep.READ else stored
-        stored = _with_cargo(stored, volume, is_read_back=True) if step is TransferStep.READ_BACK else stored
-        return replace(stored, has_repository=True)
-    if step in (TransferStep.SAVE, TransferStep.KEEP):
-        stored = _with_cargo(stored, volume, saved=outcome.id)
-        return _with(stored, saved_snapshot=outcome.id) if is_first and step is TransferStep.KEEP else stored
-    if step is TransferStep.CONFIRM:
-        stored = _with_cargo(stored, volume, snapshot=outcome.id, is_confirmed=True)
-        return _with(stored, snapshot=outcome.id, snapshot_s=stored.items[0].snapshot_s) if is_first else stored
-    stored = _with_cargo(stored, volume, snapshot=outcome.id, snapshot_s=outcome.time_s, size_bytes=outcome.size_bytes)
-    return _with(stored, size_bytes=sum(one.size_bytes or 0 for one in stored.items))
+        stored = _after_measure(stored, job, outcome)
+    elif isinstance(outcome, Snapshot):
+        stored = _after_snapshot(stored, job, outcome)
+    else:
+        stored = _after_other_success(stored, job)
+    return stored if _pending_items(stored) else _next_step(stored, now_s)
+
+
+def _after_measure(stored: StoredTransfer, job: StoredJob, space: Space) -> StoredTransfer:
+    """Note whether the target has data that must be saved."""
+    if stored.transfer.kind is TransferKind.RESTORE:
+        # If the target was empty at the time of the plan, READ was skipped. It gets a second chance.
+        stored = replace(stored, steps=(TransferStep.READ, *stored.steps))
+    return _with_item(stored, job.volume, must_save=safeguards.needs_saving(stored, space))
+
+
+def _after_snapshot(stored: StoredTransfer, job: StoredJob, snapshot: Snapshot) -> StoredTransfer:
+    """Note the snapshot that a job has taken or confirmed. To confirm one gives it a new ID."""
+    volume = job.volume
+    is_shown = volume == stored.items[0].volume  # users see the snapshots of the first volume
+    if job.step in (TransferStep.SAVE, TransferStep.KEEP):
+        stored = _with_item(stored, volume, saved=snapshot.id)
+        if is_shown and job.step is TransferStep.KEEP:
+            stored = _with_view(stored, saved_snapshot=snapshot.id)
+        return stored
+    if job.step is TransferStep.CONFIRM:
+        stored = _with_item(stored, volume, snapshot=snapshot.id, is_confirmed=True)
+        if is_shown:
+            stored = _with_view(stored, snapshot=snapshot.id, snapshot_s=stored.items[0].snapshot_s)
+        return stored
+    stored = _with_item(
+        stored, volume, snapshot=snapshot.id, snapshot_s=snapshot.time_s, size_bytes=snapshot.size_bytes
+    )
+    return _with_view(stored, size_bytes=sum(item.size_bytes or 0 for item in stored.items))
+
+
+def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransfer:
+    """Note the success of a job that has no result."""
+    if job.step is TransferStep.UNDO:
+        stored = _with_item(stored, job.volume, fill="undone")
+    elif job.step is TransferStep.READ:
+        stored = _with_item(stored, job.volume, is_read=True)
+    elif job.step is TransferStep.READ_BACK:
+        stored = _with_item(stored, job.volume, is_read_back=True)
+    return replace(stored, has_repository=True)
 
 
 def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, now_s: float) -> StoredTransfer:
+    """Work around a failed job if possible, and else fail the transfer. A volume that stays pending is retried."""
     step = job.step
     cause = failure.cause
-    age_s = now_s - stored.since_s
     if cause is Cause.NO_REPOSITORY and step in BACKUPS and not stored.has_repository:
-        return _next(replace(stored, steps=(TransferStep.INIT, step, *stored.steps)), now_s)
-    if cause is Cause.INCOMPLETE and step is TransferStep.FIRST_BACKUP:  # its files come and go, and it only saves time
-        return _with_cargo(stored, job.volume, is_done=True)
-    if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step in EXCLUSIVE and job.node and stored.on_swarm:
+        return _next_step(replace(stored, steps=(TransferStep.INIT, step, *stored.steps)), now_s)
+    if cause is Cause.INCOMPLETE and step is TransferStep.FIRST_BACKUP:
+        # Files come and go while the services run, and this pass only saves time.
+        return _with_item(stored, job.volume, is_done=True)
+    could_run_elsewhere = step in EXCLUSIVE and bool(job.node) and stored.on_swarm  # these steps need no volume
+    if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and could_run_elsewhere:
         return replace(stored, is_anywhere=True)
-    is_needed = step is not TransferStep.TIDY and not (
-        step is TransferStep.CONFIRM and stored.transfer.kind is TransferKind.MOVE
-    )
-    may_wait = is_needed and not (stored.is_halted and stored.transfer.services) and age_s < LOCKED_S
-    if (cause is Cause.LOCKED and may_wait) or (step is TransferStep.UNDO and (age_s < STALL_S or stored.jobs)):
+    if _should_retry(stored, job, cause, now_s):
         return replace(stored, retry_s=now_s + RETRY_S)
     if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.READ_ONLY):
-        stored = replace(stored, has_drafts=False)  # the next backup discards them
-    place = f"volume {job.volume}: " if stored.transfer.stack else ""
-    return failed(stored, place + failure.message + way_past(stored.transfer, job.volume, cause), now_s)
+        stored = replace(stored, has_drafts=False)  # TIDY would fail too, and the next backup discards the drafts
+    prefix = f"volume {job.volume}: " if stored.transfer.stack else ""
+    return failed(stored, prefix + failure.message + failure_advice(stored.transfer, job.volume, cause), now_s)
+
+
+def _should_retry(stored: StoredTransfer, job: StoredJob, cause: Cause, now_s: float) -> bool:
+    """Whether a failed job is repeated after a pause: an undo after any failure, and other jobs to outlast a lock."""
+    step_age_s = now_s - stored.since_s
+    # Only the undo brings the data back. To give it up would also stop the undo of the other volumes.
+    if job.step is TransferStep.UNDO and (step_age_s < STALL_S or stored.jobs):
+        return True
+    is_in_outage = stored.is_halted and bool(stored.transfer.services)
+    is_worth_waiting = not is_in_outage and not _is_optional(job.step, stored.transfer.kind)
+    return cause is Cause.LOCKED and is_worth_waiting and step_age_s < LOCKED_S

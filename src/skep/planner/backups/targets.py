@@ -1,4 +1,4 @@
-"""Chooses the node to which a pinned volume can move."""
+"""Chooses the node to which pinned volumes can move, as when their node is drained or its machine is removed."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
@@ -14,12 +14,12 @@ from skep.planner.volumes.sites import SwarmData
 
 
 def movable(survey: VolumeSurvey, node_id: str) -> Iterator[tuple[str, ...]]:
-    """The volumes of a node. Those that must stay together form one tuple."""
+    """The volumes that are pinned to a node. Those that share a service must stay together, and form one tuple."""
     pins = (site.pin for site in survey.sites.values())
     left = [pin.volume for pin in pins if pin and pin.node_id == node_id and not pin.exempt]
     while left:
         volumes = tuple(together(survey, left[0]))
-        left = [one for one in left if one not in volumes]
+        left = [volume for volume in left if volume not in volumes]
         yield volumes
 
 
@@ -29,26 +29,32 @@ def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple
     A node of the source's role comes first. Volumes are spread, as new ones are.
     """
     data = survey.data
-    nodes = [one for one in data.nodes if one.id != source.id and one.state == "ready" and is_open(one)]
+    nodes = [node for node in data.nodes if node.id != source.id and node.state == "ready" and is_open(node)]
     if not nodes:
         return [], "there is no other active node"
-    users = [replace(one, spec=without_pins(one.spec, volumes)) for one in _followers(data, volumes)]
+    users = [replace(service, spec=without_pins(service.spec, volumes)) for service in _followers(data, volumes)]
     for user in users:
         nodes, obstacle = Scheduler(nodes, data.services, data.tasks, "other ").fitting(user)
         if obstacle:
             return [], f"{obstacle} for {user.name}"
-    declared = linked(volumes[0], survey.specs)[1]
-    nodes = [one for one in nodes if not any(unmet(spec, one) for spec in declared) and _takes_all(data, one, users)]
+    _, declared = linked(volumes[0], survey.specs)  # a workload may have no service now, like a scheduled job
+    nodes = [
+        node for node in nodes if not any(unmet(spec, node) for spec in declared) and _takes_all(data, node, users)
+    ]
     if not nodes:
-        names = {one.name for one in users} | {one.name for one in declared}
+        names = {service.name for service in users} | {spec.name for spec in declared}
         return [], f"no other active node suits {', '.join(sorted(names))}"
-    return sorted(nodes, key=lambda one: (one.role != source.role, len(volumes_on(one)))), ""
+    return sorted(nodes, key=lambda node: (node.role != source.role, len(volumes_on(node)))), ""
 
 
 def _followers(data: SwarmData, volumes: Collection[str]) -> list[Service]:
     """The services that move with the volumes."""
-    lasting = (one for one in data.services if RUN_LABEL not in one.labels)
-    return [one for one in lasting if not is_global(one.spec) and {*local_volumes(one.spec)}.intersection(volumes)]
+    lasting = (service for service in data.services if RUN_LABEL not in service.labels)
+    return [
+        service
+        for service in lasting
+        if not is_global(service.spec) and {*local_volumes(service.spec)}.intersection(volumes)
+    ]
 
 
 def _takes_all(data: SwarmData, node: Node, users: Sequence[Service]) -> bool:
@@ -56,23 +62,26 @@ def _takes_all(data: SwarmData, node: Node, users: Sequence[Service]) -> bool:
     if len(users) < 2:
         return True
     scheduler = Scheduler([node], data.services, data.tasks)
-    return not any(scheduler.place(one, {-1}) for one in users)
+    return not any(scheduler.place(service, {-1}) for service in users)
 
 
 def after_move(data: SwarmData, volumes: Collection[str], source_id: str, target_id: str) -> SwarmData:
     """The nodes and tasks as they are once the volumes have moved."""
-    moved = {one.id for one in _followers(data, volumes)}
-    nodes = [
-        with_volumes(one, {*volumes_on(one), *volumes} if one.id == target_id else {*volumes_on(one)} - {*volumes})
-        for one in data.nodes
-    ]
+    moved = {service.id for service in _followers(data, volumes)}
+
+    def relabelled(node: Node) -> Node:
+        pinned = {*volumes_on(node)}
+        return with_volumes(node, pinned.union(volumes) if node.id == target_id else pinned.difference(volumes))
+
+    nodes = [relabelled(node) for node in data.nodes]
     tasks = [
-        replace(one, node_id=target_id) if one.service_id in moved and one.node_id == source_id else one
-        for one in data.tasks
+        replace(task, node_id=target_id) if task.service_id in moved and task.node_id == source_id else task
+        for task in data.tasks
     ]
     return replace(data, nodes=nodes, tasks=tasks)
 
 
 def name_of(node: Node, nodes: Sequence[Node]) -> str:
-    """A name that selects the node in a command."""
-    return node.name if sum(one.name == node.name and one.state != "down" for one in nodes) == 1 else node.id
+    """The word that selects the node in a command: its name if that is unique, and else its ID."""
+    namesakes = [other for other in nodes if other.name == node.name and other.state != "down"]
+    return node.name if len(namesakes) == 1 else node.id

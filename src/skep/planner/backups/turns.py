@@ -1,7 +1,10 @@
-"""Orders the stop and the start of a stack's transfer by `depends_on`.
+"""Orders the stop and the start of a stack's transfer by `depends_on`: dependants stop first, and start last.
+
+A workload whose turn has not come is in the transfer's `queued`: it runs on during the stop, and stays stopped during
+the start. A job or a stopped service takes its turn like any other, so the order also holds across it.
 
 The conditions are those of `planner/stacks/stops.py`. A user's stop is stored with each workload, and this one only
-with its transfer. A job or a stopped service takes its turn like any other, so the order also holds across it.
+with its transfer.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -22,7 +25,7 @@ Graph = Mapping[str, tuple[Dependency, ...]]
 
 
 def graph_of(revisions: Iterable[StackSpec]) -> Graph:
-    """Join the revisions of a stack that may be running. One that contradicts the order so far is left out."""
+    """The dependencies in all revisions of a stack that may be running. One that would close a cycle is left out."""
     graph: dict[str, tuple[Dependency, ...]] = {}
     for stack in revisions:
         joined = dict(graph)
@@ -39,49 +42,59 @@ def graph_of(revisions: Iterable[StackSpec]) -> Graph:
 
 
 def dependants_of(names: Collection[str], graph: Graph) -> tuple[Dependant, ...]:
-    """The workloads that need any of these, also by way of others."""
+    """The workloads that need any of these, also by way of others. Each lists only those of its needs that stop."""
     stopped = set(names)
-    while more := {name for name, needs in graph.items() if any(need.service in stopped for need in needs)} - stopped:
-        stopped |= more
+    while True:
+        needing = {name for name, needs in graph.items() if any(need.service in stopped for need in needs)}
+        if needing <= stopped:
+            break
+        stopped |= needing
     found = (Dependant(name, tuple(need for need in graph[name] if need.service in stopped)) for name in sorted(graph))
     return tuple(dependant for dependant in found if dependant.needs)
 
 
 def needed_by(dependants: Iterable[Dependant]) -> tuple[str, ...]:
-    """The names of their dependencies."""
+    """The names of the workloads that these depend on."""
     return tuple(sorted({need.service for dependant in dependants for need in dependant.needs}))
 
 
 def in_start_order(names: Collection[str], dependants: Sequence[Dependant]) -> list[str]:
-    """The names, each after those that it needs."""
+    """Sort workloads so that each comes after those that it needs."""
     graph = dict.fromkeys(sorted(names), ()) | {dependant.name: needed_by([dependant]) for dependant in dependants}
     return [name for name in TopologicalSorter(graph).static_order() if name in names]
 
 
 def queued_to_stop(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
     """The workloads that must go on running, because a dependant has not stopped yet."""
-    running = {*stored.queued, *(user.name for user in observed.users if user.is_active or user.is_unsettled)}
+    running = {*stored.queued, *(user.name for user in observed.users if user.may_run)}
     needed = needed_by(dependant for dependant in stored.dependants if dependant.name in running)
     return tuple(name for name in stored.queued if name in needed)
 
 
 def queued_at_start(stored: StoredTransfer) -> tuple[str, ...]:
-    """The workloads that stay stopped when the halt ends. Those whose turn to stop has not come just run on."""
-    stopped = (dependant.name for dependant in stored.dependants if dependant.name not in stored.queued)
-    return tuple(stopped) if stored.is_halted else stored.queued
+    """The dependants that stay stopped when the stop is lifted. Those whose turn to stop has not come just run on."""
+    if not stored.is_halted:  # the start has begun already, and keeps its queue
+        return stored.queued
+    return tuple(dependant.name for dependant in stored.dependants if dependant.name not in stored.queued)
 
 
 def awaited(stored: StoredTransfer, observed: TransferObservation, waited_s: float) -> dict[str, set[str]]:
-    """The workloads that must stay stopped, each with the dependencies that it waits for."""
+    """The workloads that must stay stopped, each with the dependencies that it waits for.
+
+    `waited_s` is the time since a workload last got its turn to start.
+    """
     users = {user.name: user for user in observed.users}
 
     def is_met(need: Dependency) -> bool:
         user = users.get(need.service) or User(need.service)
-        if user.name in stored.queued or (need.condition == "completed" and user.is_busy):
+        has_yet_to_complete = need.condition == "completed" and user.is_busy
+        if user.name in stored.queued or has_yet_to_complete:
             return False
-        if not (user.is_wanted and user.name in stored.transfer.services) or user.is_up:
+        is_expected_back = user.is_wanted and user.name in stored.transfer.services
+        if user.is_up or not is_expected_back:
             return True
-        return waited_s >= GRACE_S and (not need.required or (need.condition == "started" and user.is_starting))
+        need_not_be_healthy = not need.required or (need.condition == "started" and user.is_starting)
+        return need_not_be_healthy and waited_s >= GRACE_S
 
     waiting = (dependant for dependant in stored.dependants if dependant.name in stored.queued)
     unmet = {dependant.name: {need.service for need in dependant.needs if not is_met(need)} for dependant in waiting}

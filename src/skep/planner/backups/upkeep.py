@@ -1,4 +1,12 @@
-"""Decides when a repository gets retention, pruning and checks. All times are wall times."""
+"""Decides when a repository gets its upkeep, which has three *chores*. All times are wall times.
+
+Retention forgets the backups that a policy's `keep` no longer covers. A prune then deletes their data, and a check
+verifies the repository. The first two cannot be undone, so they are careful:
+
+- Nothing is deleted from a damaged repository.
+- Retention runs only after a good backup, so a new `keep` leaves time to correct it.
+- A store that was restored from a backup may have an old `keep`. That is *held* until a user deploys it again.
+"""
 
 import hashlib
 import math
@@ -19,8 +27,9 @@ from skep.planner.schedules import CORRECTION_S
 DAY_S = 86_400.0
 
 PRUNE_EVERY_S = DAY_S
-"""A prune rewrites data, and locks the repository meanwhile."""
+"""The least time between two prunes. A prune rewrites data, and locks the repository meanwhile."""
 
+# The pause after a failed chore doubles from the first to the second of these.
 RETRY_FIRST_S = 60.0
 RETRY_MAX_S = 3600.0
 
@@ -28,15 +37,16 @@ LIMITS_S = {Chore.RETAIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
 """After this time a job is stopped, and has failed."""
 
 Covered = CoveredVolume | CoveredStack
+"""A volume or stack that has a backup policy."""
 
 
 def title_of(covered: Covered) -> str:
-    """`shop_data` or `stack shop`."""
+    """Name a volume or stack in a message: `shop_data`, or `stack shop`."""
     return f"stack {covered.name}" if isinstance(covered, CoveredStack) else covered.volume
 
 
 def subject_of(covered: Covered) -> str:
-    """Its key in an `UpkeepRecord`."""
+    """The key of a volume or stack in an `UpkeepRecord`."""
     return full_name(covered.cluster, title_of(covered))
 
 
@@ -54,7 +64,7 @@ def node_of(backup: Transfer | StackTransfer) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """A volume or stack whose policy names the repository, and its last good backup, which went there."""
+    """A volume or stack whose policy names the repository. `good` is its last good backup, which went there."""
 
     covered: Covered
     good: Transfer | StackTransfer
@@ -62,7 +72,11 @@ class Use:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A chore, and the uses that it serves, the last backed up first. A check that `reads_all` ends damage."""
+    """A chore that is due at `due_s`.
+
+    uses: those that it serves, the last backed up first. A retention serves only one.
+    reads_all: a check reads all data. Only such a check can end damage.
+    """
 
     chore: Chore
     uses: tuple[Use, ...]
@@ -71,53 +85,61 @@ class Task:
 
     @property
     def subject(self) -> str:
+        """The `subject_of` the volume or stack of a retention, or "" for a chore of the whole repository."""
         return subject_of(self.uses[0].covered) if self.chore is Chore.RETAIN else ""
 
 
 def next_task(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Task | None:
     """The task to do now, or else the next one. Retention comes before the prune that frees its data."""
-    retried = (_delayed(one, record, now_s) for one in _tasks(repository, record, uses, now_s))
-    return min(retried, key=lambda one: max(one.due_s, now_s), default=None)
+    retried = (_delayed(task, record, now_s) for task in _tasks(repository, record, uses, now_s))
+    return min(retried, key=lambda task: max(task.due_s, now_s), default=None)
 
 
 def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Iterator[Task]:
-    """Nothing is deleted from a damaged repository. Only a check ends that, so it runs even without a schedule."""
+    """All tasks that are due or will be. Of those that are due, the first is done first."""
     if not uses:
         return
-    every = tuple(sorted(uses, key=lambda one: -one.good.ended_s))
+    all_uses = tuple(sorted(uses, key=lambda use: -use.good.ended_s))
     if record.is_damaged:
-        yield Task(Chore.CHECK, every, now_s, reads_all=True)
+        # Nothing is deleted from a damaged repository. Only a check ends that, so it runs even without a schedule.
+        yield Task(Chore.CHECK, all_uses, now_s, reads_all=True)
         return
     owed = [use for use in uses if _owes_retention(record, use) and not is_held(record, use.covered)]
-    if not (record.needs_check and repository.check):
+    must_check_first = record.needs_check and bool(repository.check)  # a restored store may have forgotten damage
+    if not must_check_first:
         yield from (Task(Chore.RETAIN, (use,), now_s) for use in owed)
         if record.has_garbage:
-            yield Task(Chore.PRUNE, every, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
+            yield Task(Chore.PRUNE, all_uses, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
     elif owed:
-        yield Task(Chore.CHECK, every, now_s)
+        yield Task(Chore.CHECK, all_uses, now_s)
     if repository.check:
         due_s = next_due_s(repository.check, "", _past(record.checked_s, now_s))
-        yield Task(Chore.CHECK, every, due_s or math.inf)
+        yield Task(Chore.CHECK, all_uses, due_s or math.inf)
 
 
 def _owes_retention(record: UpkeepRecord, use: Use) -> bool:
-    """A new `keep` waits for the next backup, so that there is time to correct it."""
-    covered = use.covered
+    """Whether a retention is due for the volume or stack: once after each backup, and again after a failure."""
     good = use.good
     subject = subject_of(use.covered)
     is_backup = good.kind is not StackTransferKind.RESTORE
-    is_new = is_backup and good.ended_s >= covered.changed_s and record.retained.get(subject) != good.id
-    return _has_retention(covered) and (is_new or record.setback(Chore.RETAIN, subject) is not None)
+    # A new `keep` waits for the next backup, so that there is time to correct it.
+    is_after_change = good.ended_s >= use.covered.changed_s
+    has_new_backup = is_backup and is_after_change and record.retained.get(subject) != good.id
+    has_failed = record.setback(Chore.RETAIN, subject) is not None
+    return _has_retention(use.covered) and (has_new_backup or has_failed)
 
 
 def _has_retention(covered: Covered) -> bool:
-    """Even without `keep`, a stack's backups leave parts that no seal names."""
+    """Whether any of its snapshots are ever forgotten. Even without `keep`, a stack leaves parts that no seal names."""
     return isinstance(covered, CoveredStack) or covered.policy.keep is not None
 
 
 def _delayed(task: Task, record: UpkeepRecord, now_s: float) -> Task:
+    """Put a task off until its retry, if it has failed before."""
     setback = record.setback(task.chore, task.subject)
-    return replace(task, due_s=retry_s(replace(setback, at_s=_past(setback.at_s, now_s)))) if setback else task
+    if setback is None:
+        return task
+    return replace(task, due_s=retry_s(replace(setback, at_s=_past(setback.at_s, now_s))))
 
 
 def retry_s(setback: Setback) -> float:
@@ -128,38 +150,47 @@ def retry_s(setback: Setback) -> float:
 
 
 def _past(time_s: float, now_s: float) -> float:
-    """A time from a clock that was far ahead must not suspend the upkeep."""
+    """A stored time, or 0 if it is far in the future. A clock that was ahead must not suspend the upkeep."""
     return 0.0 if time_s > now_s + CORRECTION_S else time_s
 
 
 def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[list[Order]]:
-    """The jobs of a task, each with its substitutes for a node that takes none.
-
-    The node of the last backup is known to reach the repository. A folder may be another one on each node, and a
-    plain Engine retains only its own backups. The same job gets the same name, so that a new leader finds it.
-    """
+    """The jobs of a task. Each is a list: its order, and then the substitutes for a node that takes no job."""
     covered = task.uses[0].covered
-    action: Retain | ListSets | Prune | Check = Prune()
-    if task.chore is Chore.RETAIN and isinstance(covered, CoveredStack):
-        action = ListSets(covered.name)
-    elif task.chore is Chore.RETAIN and isinstance(covered, CoveredVolume) and covered.policy.keep:
-        action = Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, task.uses[0].good.ended_s)))
-    elif task.chore is Chore.CHECK:
-        action = Check(100 if task.reads_all else repository.check_percent)
+    action = _action(repository, task)
 
-    def on(cluster: str, node: str) -> Order:
+    def order_on(cluster: str, node: str) -> Order:
+        # The same job gets the same name, so that a new leader finds it.
         facts = (record.name, record.checked_s, record.jobs, node, action)
         name = f"skep-upkeep-{task.chore}-{hashlib.sha256(repr(facts).encode()).hexdigest()[:12]}"
         return Order(name, cluster, node, repository.name, action, f"upkeep-{repository.name}")
 
-    places = dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses)
+    # The node of a last backup is known to reach the repository.
+    places = list(dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses))
+    # A folder may be another one on each node, and a plain Engine retains only its own backups.
     if repository.folder or isinstance(action, Retain):
-        return [[on(*place)] for place in places]
-    return [[on(*next(iter(places))), on(covered.cluster, "")]]
+        return [[order_on(*place)] for place in places]
+    return [[order_on(*places[0]), order_on(covered.cluster, "")]]
+
+
+def _action(repository: Repository, task: Task) -> Retain | ListSets | Prune | Check:
+    """The action of a task's job. A stack's retention begins with a listing, from which skep chooses what to forget."""
+    use = task.uses[0]
+    covered = use.covered
+    if task.chore is Chore.RETAIN and isinstance(covered, CoveredStack):
+        return ListSets(covered.name)
+    if task.chore is Chore.RETAIN and isinstance(covered, CoveredVolume) and covered.policy.keep:
+        return Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, use.good.ended_s)))
+    if task.chore is Chore.CHECK:
+        return Check(100 if task.reads_all else repository.check_percent)
+    return Prune()
 
 
 def _manual_days(now_s: float) -> tuple[str, ...]:
-    """A day more at each end covers a backup that took long, and one that is taken while the job waits."""
+    """The days whose manual backups a retention spares: the last MANUAL_DAYS, and one more at each end.
+
+    These two cover a backup that took long, and one that is taken while the job waits.
+    """
     return tuple(utc_day(now_s + days * DAY_S) for days in range(-MANUAL_DAYS - 1, 2))
 
 
@@ -171,9 +202,11 @@ def suits_another_node(outcome: Outcome) -> bool:
 def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> UpkeepRecord:
     """The record with the outcome of a task."""
     before = record.setback(task.chore, task.subject)
-    record = replace(record, setbacks=tuple(one for one in record.setbacks if one is not before), jobs=record.jobs + 1)
+    others = tuple(setback for setback in record.setbacks if setback is not before)
+    record = replace(record, setbacks=others, jobs=record.jobs + 1)
     if isinstance(outcome, JobFailure):
-        since_s, count = (before.since_s, before.count + 1) if before else (now_s, 1)
+        since_s = before.since_s if before else now_s
+        count = before.count + 1 if before else 1
         keep = task.uses[0].covered.policy.keep if task.subject else None
         setback = Setback(task.chore, task.subject, outcome.cause, outcome.message, since_s, now_s, count, keep)
         is_damaged = record.is_damaged or (task.chore is Chore.CHECK and outcome.cause is Cause.DAMAGED)
@@ -187,17 +220,15 @@ def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> U
 
 def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[Covered]) -> UpkeepRecord:
     """Forget the chores that neither the settings nor these policies ask for any longer."""
-    kept = {subject_of(user): user.policy.keep for user in covered if _has_retention(user)}
-    wanted = {
-        (Chore.PRUNE, "", None),
-        *((Chore.RETAIN, name, keep) for name, keep in kept.items()),
-        *[(Chore.CHECK, "", None)] * bool(repository.check or record.is_damaged),
-    }
-    return replace(
-        record,
-        retained={name: id for name, id in record.retained.items() if name in kept},
-        setbacks=tuple(one for one in record.setbacks if (one.chore, one.subject, one.keep) in wanted),
-    )
+    keeps = {subject_of(user): user.policy.keep for user in covered if _has_retention(user)}
+
+    # The failure of a retention ends with its `keep`, so that its retry cannot apply a new one before the next backup.
+    wanted = {(Chore.PRUNE, "", None), *((Chore.RETAIN, subject, keep) for subject, keep in keeps.items())}
+    if repository.check or record.is_damaged:
+        wanted.add((Chore.CHECK, "", None))
+    setbacks = (setback for setback in record.setbacks if (setback.chore, setback.subject, setback.keep) in wanted)
+    retained = {subject: id for subject, id in record.retained.items() if subject in keeps}
+    return replace(record, retained=retained, setbacks=tuple(setbacks))
 
 
 # --- After a restore of the store
@@ -206,14 +237,16 @@ def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequ
 def has_gone_back(
     record: UpkeepRecord, covered: CoveredVolume, documents: Sequence[StoredTransfers], backups_s: Sequence[float]
 ) -> bool:
-    """Whether the repository has a backup from the store's future. `documents` are those of the volume's cluster.
+    """Whether the store has gone back in time: the repository has a later backup of the volume that it does not know.
 
+    `documents` are those of the volume's cluster, and `backups_s` are the times of the volume's backups in the
+    repository.
     A backup that has failed may have been confirmed all the same, so each stored draft counts as known.
     """
     good = next((document.last_good for document in documents if document.volume == covered.volume), None)
     transfers = (stored for document in documents for stored in document.transfers)
     copies = (stored for stored in transfers if stored.transfer.kind is not TransferKind.RESTORE)
-    known = {cargo.snapshot_s for stored in copies for cargo in stored.items}
+    known = {item.snapshot_s for stored in copies for item in stored.items}
     since_s = max(record.restored_s, good.snapshot_s if good else covered.changed_s)
     return any(time_s > since_s and time_s not in known for time_s in backups_s)
 
@@ -221,7 +254,7 @@ def has_gone_back(
 def has_unknown_sets(
     record: UpkeepRecord, covered: CoveredStack, document: StoredStackTransfers, sets: Sequence[BackupSet]
 ) -> bool:
-    """Like `has_gone_back`, for a stack."""
+    """Whether the repository has a later backup of the stack that the store does not know, as in `has_gone_back`."""
     good = document.last_good
     known = {stored.transfer.set_id for stored in document.transfers}
     since_s = max(record.restored_s, good.ended_s if good else covered.changed_s)
@@ -229,7 +262,7 @@ def has_unknown_sets(
 
 
 def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) -> UpkeepRecord:
-    """The record in a store that has gone back in time, and has these rules."""
+    """Hold the `keeps` of a store that has gone back in time, and ask for a check before anything is deleted."""
     checks = tuple(setback for setback in record.setbacks if setback.chore is Chore.CHECK)
     return replace(
         record, restored_keeps=tuple(dict.fromkeys(keeps)), restored_s=now_s, needs_check=True, setbacks=checks
@@ -237,12 +270,12 @@ def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) 
 
 
 def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
-    """The record after a deploy of these rules. One that the deploy replaces stays held, as the deploy may fail."""
+    """End the hold on the `keeps` that a user has deployed. One that they replace stays held: the deploy may fail."""
     return replace(record, restored_keeps=tuple(keep for keep in record.restored_keeps if keep not in keeps))
 
 
 def is_held(record: UpkeepRecord, covered: Covered) -> bool:
-    """Whether its retention waits for a deploy."""
+    """Whether the retention of a volume or stack waits for a deploy, because its `keep` comes from a restored store."""
     keep = covered.policy.keep
     volume = covered.volume if isinstance(covered, CoveredVolume) else ""
     return keep is not None and DeclaredKeep(declared_by(covered), volume, keep) in record.restored_keeps
