@@ -10,7 +10,10 @@ from skep.ports import Clock
 
 
 class Holds:
-    """This reads only the stored rounds, so it is right from the start of a term."""
+    """Tells the schedules of jobs and backups whether they must wait for a round, and rounds whether a backup starts.
+
+    It reads only the stored rounds, so it is right as soon as this server leads.
+    """
 
     def __init__(self, records: MaintenanceRecords, clock: Clock) -> None:
         self._records = records
@@ -18,7 +21,10 @@ class Holds:
         self._starting = Counter[str]()
 
     def of_job(self, workload: str) -> str:
-        """Why the workload's due time waits, or "". Its cluster is unknown until its first reconcile."""
+        """Why the workload's scheduled run waits, or "".
+
+        The rounds of all clusters are asked, because a workload's cluster is unknown until its first reconcile.
+        """
         rounds = (document.last for document in self._records.all().values() if document.last)
         return max((hold_of_job(stored, workload, self._clock.wall_s()) for stored in rounds), default="")
 
@@ -33,7 +39,7 @@ class Holds:
 
     @contextmanager
     def starting_backup(self, cluster: str) -> Iterator[None]:
-        """No round begins a drain during the block, in which a backup finds its node."""
+        """Keep rounds from beginning a drain during the block, in which a backup finds its node."""
         self._starting[cluster] += 1
         try:
             yield

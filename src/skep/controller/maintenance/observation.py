@@ -42,7 +42,10 @@ HOST_S = 900.0
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceParts:
-    """The surroundings of all rounds."""
+    """The dependencies of all rounds.
+
+    `scope` returns a cluster's `DrainScope`, which names the groups that share its Swarm.
+    """
 
     catalog: SpecCatalog
     observations: Observations
@@ -68,10 +71,11 @@ class MaintenanceParts:
         return self.host_control
 
     def steps(self, cluster: str) -> NodeDrain:
+        """The steps that drain, pause and activate the cluster's nodes, and move their replicas."""
         return NodeDrain(self.clusters, cluster, self.clock, self.rng)
 
     async def swarm(self, cluster: str, *, only_nodes: bool = False) -> SwarmData:
-        """The nodes, the services, and the tasks that should run."""
+        """List the nodes, the services, and the tasks that should run. Raises UnavailableError after a timeout."""
         try:
             async with asyncio.timeout(LIST_S if only_nodes else 3 * LIST_S):
                 manager = await self.clusters.manager(cluster)
@@ -94,9 +98,13 @@ def error_text(error: SkepError | TimeoutError) -> str:
 
 
 async def observe(parts: MaintenanceParts, stored: StoredRound) -> RoundFacts:
-    """The host may respond while the managers do not, and the reverse. The Swarm comes later, so it is fresh."""
+    """Collect the facts for the round's present step. The first error becomes one of the facts.
+
+    Each part is read on its own: the host may respond while the managers do not, and the reverse. The Swarm is read
+    after the host, so that its state is fresh.
+    """
     facts = RoundFacts(0.0)
-    for read in (_of_host, _of_swarm, _of_ports, _of_urls):
+    for read in (_observe_host, _observe_swarm, _observe_ports, _observe_urls):
         try:
             async with asyncio.timeout(HOST_S):
                 facts = await read(parts, stored, facts)
@@ -107,7 +115,8 @@ async def observe(parts: MaintenanceParts, stored: StoredRound) -> RoundFacts:
     return replace(facts, now_s=parts.clock.wall_s())
 
 
-async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+async def _observe_host(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+    """Add the facts that come from the present node itself: its boot, its command, its engine or its network."""
     round = stored.round
     visit = stored.visit
     match round.step:
@@ -115,9 +124,8 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: RoundFac
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
             boot = await parts.hosts.boot(endpoint) if endpoint else None
-            await parts.queue.mounts.look(
-                round.cluster, node_id=round.node_id, wanted=likely
-            )  # for `RoundFacts.predict`
+            # `RoundFacts.predict` uses the mounts that this look remembers.
+            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=likely)
             return replace(facts, endpoint=endpoint, boot=boot)
         case RoundStep.RUN | RoundStep.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
@@ -132,6 +140,7 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: RoundFac
 
 
 def _needs_command(stored: StoredRound) -> bool:
+    """Whether the present step needs the state of the user's command on the host."""
     round = stored.round
     visit = stored.visit
     if round.step is RoundStep.RUN:
@@ -139,7 +148,8 @@ def _needs_command(stored: StoredRound) -> bool:
     return visit.awaits_command and not round.cancelled_by
 
 
-async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+async def _observe_swarm(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+    """Add the managers' view, the transfers that need nodes, and the progress of a drain or a move."""
     round = stored.round
     cluster = stored.round.cluster
     only_nodes = round.step in (RoundStep.RUN, RoundStep.REBOOT, RoundStep.RETURN, RoundStep.ACTIVATE, RoundStep.TEST)
@@ -147,8 +157,8 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: RoundFa
     node = swarm.node(stored.move.source_id if stored.move else round.node_id)
     if round.step in (RoundStep.CHECK, RoundStep.DRAIN, RoundStep.SPREAD):
         busy = parts.transfers.busy_nodes(cluster).items()
-        transfers = {id: subject_of(one) for id, one in busy}
-        if parts.holds.is_starting_backup(cluster):
+        transfers = {node_id: subject_of(transfer) for node_id, transfer in busy}
+        if parts.holds.is_starting_backup(cluster):  # its node is not known yet, so all nodes count as busy
             transfers = {other.id: "a backup that is starting" for other in swarm.nodes} | transfers
         facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
     if node and round.step in (RoundStep.DRAIN, RoundStep.RUN, RoundStep.REBOOT):
@@ -160,7 +170,8 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: RoundFa
     return replace(facts, swarm=swarm)
 
 
-async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+async def _observe_ports(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+    """Add the replies of the published ports that the present step tests."""
     if facts.swarm is None:
         return facts
     wanted = ports_to_try(stored, facts.swarm)
@@ -174,15 +185,19 @@ async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: RoundFa
     return replace(facts, ports=tried)
 
 
-async def _of_urls(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
-    is_needed = facts.swarm and needs_urls(stored, facts.swarm)
-    return replace(facts, urls=await parts.urls.probe_cluster(stored.round.cluster)) if is_needed else facts
+async def _observe_urls(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
+    if facts.swarm and needs_urls(stored, facts.swarm):
+        return replace(facts, urls=await parts.urls.probe_cluster(stored.round.cluster))
+    return facts
 
 
 async def _try_ports(
     parts: MaintenanceParts, cluster: str, node: Node, ports: Collection[int], peers: Sequence[Node]
 ) -> Mapping[int, PortReply]:
-    """This server is the last choice: it may run on the node, or outside the nodes' network."""
+    """Connect to the node's ports from the first of the `peers` that can do it, or else from this server.
+
+    This server is the last choice: it may run on the node, or outside the nodes' network.
+    """
     for peer in peers:
         try:
             endpoint = await parts.node_engines.login_of(cluster, peer)
@@ -194,13 +209,21 @@ async def _try_ports(
     return await parts.hosts.try_ports("", address_of(node), ports)
 
 
-async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: RoundFacts) -> RoundFacts:
-    """Add what else has its turn in the Swarm. The caller keeps the groups from planning until it has decided."""
+async def with_competing_work(parts: MaintenanceParts, scope: DrainScope, facts: RoundFacts) -> RoundFacts:
+    """Add the work for which a round waits: drains and rollouts of groups, and updates of services.
+
+    The caller keeps the groups from planning until it has decided.
+    """
     observations = parts.observations
     groups = await parts.catalog.list(Kind.GROUP)
     busy = await parts.groups.moves(scope.cluster, groups) or await observations.drains().held_by_groups(scope)
-    names = {service.name for service in (facts.swarm.services if facts.swarm else ()) if is_updating(service)}
-    for key in (one for one in observations.keys_on(scope.cluster) if one.kind is Kind.WORKLOAD):
-        if any(entry.kind is ActionKind.UPDATE for entry in (await observations.record(key)).ledger.entries):
+    services = facts.swarm.services if facts.swarm else ()
+    names = {service.name for service in services if is_updating(service)}
+    for key in observations.keys_on(scope.cluster):
+        if key.kind is not Kind.WORKLOAD:
+            continue
+        # The ledger lists the actions that skep has begun. Swarm may not show such an update yet.
+        record = await observations.record(key)
+        if any(entry.kind is ActionKind.UPDATE for entry in record.ledger.entries):
             names.add(key.name)
     return replace(facts, busy=busy, releasing=f"{listing(sorted(names))} is being updated" if names else "")

@@ -15,7 +15,10 @@ from skep.ports import Clock
 
 
 class MaintenanceProblems:
-    """A leader task that calls no engine. `publish` replaces the problems of a source in the overview."""
+    """Publishes the problems of maintenance, and ends the round of a cluster that is gone.
+
+    It runs on the leader, and calls no engine. `publish` replaces the problems of a source in the overview.
+    """
 
     def __init__(
         self,
@@ -32,14 +35,17 @@ class MaintenanceProblems:
         records.listeners.append(self.alarm.ring)
 
     def _update(self) -> list[str]:
-        """Returns the clusters that have problems."""
+        """Publish the present problems, and return the clusters that have any."""
         now_s = self._clock.wall_s()
-        problems = [problem for one in self._records.all().values() for problem in problems_of(one, now_s)]
+        problems = [problem for document in self._records.all().values() for problem in problems_of(document, now_s)]
         self._publish("maintenance", problems)
         return sorted({problem.cluster for problem in problems})
 
     async def step(self) -> float:
-        """Look each minute while there are problems: time ends some, and the end of their cluster ends all."""
+        """Update the problems, and return the wall time of the next step.
+
+        That is in a minute while there are problems: time ends some, and the end of their cluster ends all.
+        """
         troubled = self._update()
         for cluster in troubled:
             if cluster not in await self._clusters.names():
@@ -47,6 +53,7 @@ class MaintenanceProblems:
         return self._clock.wall_s() + CLOCK_CHECK_S if troubled else math.inf
 
     def _abandoned(self, document: Maintenance) -> Maintenance:
+        """The document of a cluster that is gone: its open round is cancelled, and its due times are dropped."""
         last = document.last
         if last and last.round.is_open:
             last = steps.ended(steps.cancelled(last, "by skep: its cluster is gone", force=True), self._clock.wall_s())

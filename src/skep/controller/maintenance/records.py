@@ -11,7 +11,10 @@ from skep.store.documents import MAINTENANCE_PATH
 
 
 class MaintenanceRecords:
-    """`listeners` are called with the cluster after each change, before any other task can run."""
+    """The stored maintenance of all clusters: for each, its last round and the due times of its schedules.
+
+    `listeners` are called with the cluster after each change, before any other task can run.
+    """
 
     def __init__(self, store: LeaderStore, event_log: EventLog) -> None:
         self._documents = Documents(store, MAINTENANCE_PATH, Maintenance)

@@ -34,11 +34,11 @@ from skep.planner.maintenance.reports import reason_of, with_due, with_round
 LOGINS_AT_ONCE = 8
 
 LOGIN_S = 60.0
-"""The time for the questions of a plan to one host."""
+"""The time limit for examining one host for a plan."""
 
 
 class Rounds:
-    """A cluster has at most one round that is running or stopped."""
+    """Plans, starts, resumes and cancels rounds. A cluster has at most one that is open: running or stopped."""
 
     def __init__(
         self, records: MaintenanceRecords, parts: MaintenanceParts, nodes: Nodes, hosts: HostGroups, events: EventLog
@@ -55,20 +55,23 @@ class Rounds:
         if self._parts.observations.is_standing_by:
             await self.records.load()
         if (stored := self.records.of(cluster).last) is None:
-            await self._nodes.names(cluster)
+            await self._nodes.names(cluster)  # raises a better error for an unknown cluster
             raise NotFoundError(f"cluster {cluster} has had no round of maintenance. Start one with --run or --reboot")
         return self.driver.shown(stored)
 
     # --- New rounds
 
     async def plan(self, request: RoundRequest) -> RoundPlan:
-        """Log in to the hosts, and change nothing."""
+        """Preview a round. This logs in to the hosts, and changes nothing."""
         plan = plans.plan(request, await self._survey(request))
-        other = _in_the_way(self.records.of(request.cluster))
+        other = _open_round_obstacle(self.records.of(request.cluster))
         return replace(plan, obstacles=(other, *plan.obstacles)) if other else plan
 
     async def start(self, request: RoundRequest, due: Due | None = None) -> Round:
-        """Raises RefusedError with all obstacles. A schedule's `due` time is stored in the same write as its round."""
+        """Plan a round and store it, which starts it. Raises RefusedError with all obstacles.
+
+        A schedule's `due` time is stored in the same write as its round.
+        """
         self._parts.observations.require_started()
         survey = await self._survey(request)
         plan = plans.plan(request, survey)
@@ -88,7 +91,8 @@ class Rounds:
         )
 
         def started(document: Maintenance) -> Maintenance:
-            if obstacles := [*filter(None, (_in_the_way(document), *plan.obstacles))]:
+            obstacles = [obstacle for obstacle in (_open_round_obstacle(document), *plan.obstacles) if obstacle]
+            if obstacles:
                 raise RefusedError("\n".join([f"cannot maintain {request.cluster}. Nothing was changed:", *obstacles]))
             return with_round(with_due(document, due) if due else document, StoredRound(round))
 
@@ -96,58 +100,73 @@ class Rounds:
         return round
 
     async def _survey(self, request: RoundRequest) -> RoundSurvey:
+        """Collect the facts for a plan: the Swarm, the chosen nodes, and the state of their hosts."""
         cluster = request.cluster
         parts = self._parts
         await self._nodes.names(cluster)
         if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
             raise RefusedError(why)
         mounts = await parts.queue.mounts.for_request(cluster)
-        chosen = await self._ids(cluster, request.nodes)
+        chosen = await self._node_ids(cluster, request.nodes)
         swarm = await parts.swarm(cluster)
         ignored = await self._ignored_ids(cluster, request.ignored, swarm.nodes, {})
         if request.group:
             records = (await self._hosts.parts.roster.of(cluster)).values()
-            chosen = {one.node_id for one in records if one.group == request.group}
+            chosen = {host.node_id for host in records if host.group == request.group}
         elif not request.nodes:
             chosen = {node.id for node in swarm.nodes}
-        machines = await self._machines(cluster, swarm.nodes)
+        machines = await self._machine_groups(cluster, swarm.nodes)
         survey = RoundSurvey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines, mounts=mounts)
-        nodes = [one for one in swarm.nodes if one.id in chosen and serves(one) and not plans.left_out(one, survey)]
-        turns = asyncio.Semaphore(LOGINS_AT_ONCE)
-        answers = await asyncio.gather(*(self._examine(request, node, turns) for node in nodes))
+        nodes = [
+            node for node in swarm.nodes if node.id in chosen and serves(node) and not plans.left_out(node, survey)
+        ]
+        logins = asyncio.Semaphore(LOGINS_AT_ONCE)
+        answers = await asyncio.gather(*(self._examine(request, node, logins) for node in nodes))
         found = dict(zip((node.id for node in nodes), answers, strict=True))
         return replace(
             survey,
-            faults={id: one for id, one in found.items() if isinstance(one, str)},
-            hosts={id: one for id, one in found.items() if not isinstance(one, str)},
+            faults={id: answer for id, answer in found.items() if isinstance(answer, str)},
+            hosts={id: answer for id, answer in found.items() if not isinstance(answer, str)},
             can_probe=await parts.node_facts.has_image(cluster),
         )
 
-    async def _ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:
+    async def _node_ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:
         return {(await self._nodes.find_alive(name, cluster)).id for name in names}
 
     async def _ignored_ids(
         self, cluster: str, names: Sequence[str], nodes: Sequence[Node], known: Mapping[str, str]
     ) -> Collection[str]:
-        """A name stands for those of the `nodes` that are down: a host that has joined again has left a stale one."""
+        """Resolve the names of `--ignore` to node IDs.
+
+        A name first means those of the `nodes` that are down: a host that has joined again has left a stale node of the
+        same name. Otherwise it is looked up in `known`, and then in the Swarm.
+        """
         ids: set[str] = set()
         for name in names:
-            down = [one.id for one in nodes if one.name == name and one.state == "down"]
-            ids.update(down or ([known[name]] if name in known else await self._ids(cluster, [name])))
+            down = [node.id for node in nodes if node.name == name and node.state == "down"]
+            if down:
+                ids.update(down)
+            elif name in known:
+                ids.add(known[name])
+            else:
+                ids.update(await self._node_ids(cluster, [name]))
         return ids
 
-    async def _machines(self, cluster: str, nodes: Sequence[Node]) -> dict[str, str]:
-        """The groups of the nodes that are no hosts. Such a group would replace a machine that is rebooting."""
+    async def _machine_groups(self, cluster: str, nodes: Sequence[Node]) -> dict[str, str]:
+        """The group of each node that is a machine made by skep, and not a user's host, by node ID.
+
+        A round leaves these out, because such a group would replace a machine that is rebooting.
+        """
         of_hosts = self._hosts.among(await self._hosts.stored())
         groups = {key.name for key in (await self._parts.scope(cluster)).beside if key not in of_hosts}
-        seen = {one.id: one.group for one in (await self._nodes.list(cluster)).nodes} if groups else {}
+        seen = {view.id: view.group for view in (await self._nodes.list(cluster)).nodes} if groups else {}
         found = {node.id: seen.get(node.id) or node.engine_labels.get(GROUP_LABEL, "") for node in nodes}
         return {id: group for id, group in found.items() if group in groups}
 
-    async def _examine(self, request: RoundRequest, node: Node, turns: asyncio.Semaphore) -> HostSurvey | str:
+    async def _examine(self, request: RoundRequest, node: Node, logins: asyncio.Semaphore) -> HostSurvey | str:
         """The host's state, or why skep cannot work on it."""
         try:
-            async with turns, asyncio.timeout(LOGIN_S):
+            async with logins, asyncio.timeout(LOGIN_S):
                 endpoint = await self._parts.node_engines.login_of(request.cluster, node)
                 boot = await self._parts.hosts.boot(endpoint)
                 engine = await self._parts.engines.engine(endpoint).info()
@@ -163,26 +182,26 @@ class Rounds:
         before = await self.get(cluster)
         if self._parts.queue.mounts.has_found_files:  # the user may have removed them
             await self._parts.queue.mounts.for_request(cluster, wanted=likely)
-        planned = sorted(before.nodes, key=lambda one: one.id not in before.ignored)
-        known = {name: one.id for one in planned for name in (one.name, one.id)}
+        # Of two nodes with one name, the one that is not yet ignored comes last, and so gets the name.
+        planned = sorted(before.nodes, key=lambda node: node.id not in before.ignored)
+        known = {name: node.id for node in planned for name in (node.name, node.id)}
         nodes = (await self._parts.swarm(cluster, only_nodes=True)).nodes if ignored else ()
-        ids = await self._ignored_ids(cluster, ignored, [one for one in nodes if one.id not in before.ignored], known)
+        candidates = [node for node in nodes if node.id not in before.ignored]
+        ids = await self._ignored_ids(cluster, ignored, candidates, known)
 
         def resumed(stored: StoredRound) -> StoredRound:
             round = stored.round
             if round.cancelled_by:
                 raise RefusedError(f"the round of cluster {cluster} is being cancelled")
-            if (
-                round.node
-                and round.node.id in ids
-                and round.state is RoundState.RUNNING
-                and round.step != RoundStep.CHECK
-            ):
+            is_working = round.state is RoundState.RUNNING and round.step != RoundStep.CHECK
+            if is_working and round.node and round.node.id in ids:
                 raise RefusedError(f"the round is working on node {round.node.name}. To end it, use --cancel")
             return steps.resumed(stored, ids, force=force)
 
         round = await self._change(cluster, resumed)
-        flags = "".join(f" with --ignore {name}" for name in ignored) + " with --force" * force
+        flags = "".join(f" with --ignore {name}" for name in ignored)
+        if force:
+            flags += " with --force"
         text = f"the round was resumed{flags} {attribution(by.who, by.why)}"
         await self._event_log.announce(f"cluster/{cluster}", "MaintenanceResumed", text)
         return round
@@ -190,9 +209,13 @@ class Rounds:
     async def cancel(self, cluster: str, by: Caller, *, force: bool = False) -> Round:
         """End a round. It stays `running` until its node is active again."""
         await self.get(cluster)
-        return await self._change(cluster, lambda one: steps.cancelled(one, attribution(by.who, by.why), force=force))
+        return await self._change(
+            cluster, lambda stored: steps.cancelled(stored, attribution(by.who, by.why), force=force)
+        )
 
     async def _change(self, cluster: str, change: Callable[[StoredRound], StoredRound]) -> Round:
+        """Change the cluster's open round, and return it. Raises RefusedError if it has none."""
+
         def changed(document: Maintenance) -> Maintenance:
             if document.last is None or not document.last.round.is_open:
                 raise RefusedError(f"the last round of cluster {cluster} has ended. Start one with --run or --reboot")
@@ -202,7 +225,8 @@ class Rounds:
         return await self.get(cluster)
 
 
-def _in_the_way(document: Maintenance) -> str:
+def _open_round_obstacle(document: Maintenance) -> str:
+    """Why an open round prevents a new one, or "" if none is open."""
     round = document.last.round if document.last else None
     if round is None or not round.is_open:
         return ""
