@@ -28,24 +28,27 @@ from skep.system.logs import log
 NODES_AT_ONCE = 10
 
 MEASURE_S = 600.0
+"""The time limit of a measurement."""
 
-FIRST_LOOK_S = 20.0
-"""A user's cleaning waits no longer for the level before it. A full node may never start the job."""
+FIRST_MEASURE_S = 20.0
+"""The time limit of the measurement before a user's cleaning. A full node may never start the job."""
 
 SOON_S = 30.0
 """The delay of the first measurement if a disk may need it. Groups have listed their machines by then."""
 
 DISKS = "disks"
-"""The name of this work."""
+"""The name of this work in problems."""
 
 _AUTOMATIC = Caller("skep", "the disk was nearly full")
 
 
 @dataclass(frozen=True, slots=True)
 class DiskParts:
-    """`publish` replaces the problems of a source in the overview, and `show` the disks of a cluster.
+    """The dependencies of `Disks`.
 
-    `login_for` is that of `Registries`.
+    publish: replaces the problems of a source in the overview.
+    show: replaces the disks of a cluster in the overview.
+    login_for: returns a client's registry login for an image, or None for the login of skep's host.
     """
 
     sweeps: Sweeps
@@ -60,7 +63,10 @@ class DiskParts:
 
 
 class Disks:
-    """Measures every `interval_s`, or never if that is 0. The clusters in `automatic` are cleaned when they need it."""
+    """Measures the disks of all clusters, reports those that are nearly full, and removes unused images.
+
+    It measures every `interval_s`, or never if that is 0. The clusters in `automatic` are cleaned when they need it.
+    """
 
     def __init__(self, parts: DiskParts, interval_s: float, automatic: Collection[str]) -> None:
         self._parts = parts
@@ -69,7 +75,7 @@ class Disks:
         self._automatic = automatic
         self._states: defaultdict[str, defaultdict[str, DiskState]] = defaultdict(lambda: defaultdict(DiskState))
         self._problems: Sequence[ProblemView] = ()
-        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     # --- Requests
 
@@ -77,12 +83,12 @@ class Disks:
         """Remove all images that may go, however full the disks are. One node's failure does not stop the others."""
         sites = await self._parts.sweeps.sites(cluster)
         registries = Registries(self._parts.login_for)
-        await self._parts.sweeps.stored.all()
+        await self._parts.sweeps.stored.all()  # an unreadable spec refuses the whole request
         if dry_run:
-            return CleaningView(cluster, True, await _each(sites, partial(self._plan, registries)))
-        async with self._turns[cluster]:
-            await self._measure(sites, FIRST_LOOK_S)
-            views = await _each(sites, partial(self._clean, registries, caller))
+            return CleaningView(cluster, True, await _on_each_node(sites, partial(self._plan, registries)))
+        async with self._locks[cluster]:
+            await self._measure(sites, FIRST_MEASURE_S)
+            views = await _on_each_node(sites, partial(self._clean, registries, caller))
             self._report(cluster, sites)
         return CleaningView(cluster, False, views)
 
@@ -93,13 +99,21 @@ class Disks:
     # --- Cleaning
 
     async def _clean(self, registries: Registries, caller: Caller, site: Site) -> NodeCleaningView:
-        """An automatic cleaning measures whenever it may have removed enough. Sizes overstate what a removal frees."""
+        """Sweep one node, measure it again, and announce the result.
+
+        An automatic cleaning ends once the disk has enough room. It measures whenever it may have removed enough,
+        because
+        the sizes of images overstate what a removal frees.
+        """
         before = self._state(site).reading
-        unmeasured: list[int] = []
+        unmeasured: list[int] = []  # the sizes of the images removed since the last measurement
 
         async def is_enough(removed: ImageView) -> bool:
             unmeasured.append(removed.size_bytes)
-            if caller is not _AUTOMATIC or sum(unmeasured) < (levels.excess_bytes(self._state(site).reading) or 0):
+            if caller is not _AUTOMATIC:
+                return False
+            excess_bytes = levels.excess_bytes(self._state(site).reading) or 0
+            if sum(unmeasured) < excess_bytes:
                 return False
             await self._measure([site])
             unmeasured.clear()
@@ -125,12 +139,14 @@ class Disks:
         *,
         dry_run: bool = False,
     ) -> NodeCleaningView:
+        """Sweep one node until `is_enough` says so after a removal. An error becomes part of the result."""
         seen: list[ImageView] = []
         try:
             async with aclosing(self._parts.sweeps.sweep(site, registries, dry_run=dry_run)) as images:
                 async for image in images:
                     seen.append(image)
-                    if image.reason is None and await is_enough(image):
+                    is_removed = image.reason is None
+                    if is_removed and await is_enough(image):
                         break
         except StaleTermError:
             raise
@@ -144,9 +160,10 @@ class Disks:
         return self._states[site.cluster][site.id]
 
     async def _measure(self, sites: Sequence[Site], limit_s: float = MEASURE_S) -> None:
-        """A job needs a mark in the store. If writes fail, that has a problem of its own, and is no node's fault."""
+        """Measure these nodes of one cluster, and note the readings."""
         failed_writes = self._parts.store.failed_writes
         for site, reading in zip(sites, await self._parts.gauge.measure(sites, limit_s), strict=True):
+            # A job needs a write to the store. If writes fail, that has a problem of its own, and is no node's fault.
             if levels.percent_of(reading) is None and self._parts.store.failed_writes > failed_writes:
                 continue
             state = replace(levels.with_reading(self._state(site), reading), read_s=self._clock.wall_s())
@@ -157,15 +174,15 @@ class Disks:
     # --- Watching
 
     async def run(self) -> None:
-        """A start calls no engine: the first measurement waits too."""
+        """Check all clusters periodically. The first check waits too, so that a server's start calls no engine."""
         with suppress(SkepError):
             await self._restore()
-        is_awaited = self._problems or self._automatic
-        await self._clock.sleep(min(self._interval_s, SOON_S) if is_awaited else self._interval_s)
+        is_urgent = self._problems or self._automatic
+        await self._clock.sleep(min(self._interval_s, SOON_S) if is_urgent else self._interval_s)
         while True:
             with self._parts.supervisor.guard(DISKS):
                 names = await self._parts.sweeps.clusters.names()
-                self._set([problem for problem in self._problems if problem.cluster in names])
+                self._set_problems([problem for problem in self._problems if problem.cluster in names])
                 for gone in set(self._parts.supervisor.failing(DISKS)).difference(names):
                     self._parts.supervisor.forget(DISKS, gone)
                 await asyncio.gather(*map(self._watch, names))
@@ -173,34 +190,40 @@ class Disks:
 
     async def _watch(self, cluster: str) -> None:
         with self._parts.supervisor.guard(DISKS, cluster):
-            async with self._turns[cluster]:
+            async with self._locks[cluster]:
                 await self._check(cluster)
 
     async def _check(self, cluster: str) -> None:
+        """Measure a cluster's nodes, clean the full ones if that is automatic, and report."""
         sites = await self._parts.sweeps.sites(cluster)
         now_s = self._clock.monotonic_s()
         await self._measure(sites)
         if cluster in self._automatic:
-            full = [one for one in sites if levels.needs_cleaning(self._state(one), now_s)]
-            await _each(full, partial(self._clean, Registries(self._parts.login_for), _AUTOMATIC))
+            full = [site for site in sites if levels.needs_cleaning(self._state(site), now_s)]
+            await _on_each_node(full, partial(self._clean, Registries(self._parts.login_for), _AUTOMATIC))
         self._report(cluster, sites)
 
     # --- Problems
 
     async def _restore(self) -> None:
-        """The problems of the previous term stay until their nodes are measured again."""
+        """Take over the disk problems of the previous leader. They stay until their nodes are measured again."""
         stored = await self._parts.store.get(PROBLEMS_PATH)
         reported = [problem for _, problem in decode(ReportedProblems, stored.value).problems] if stored else []
-        self._set([one for one in reported if one.reason in (levels.NEARLY_FULL, levels.NOT_MEASURED)])
-        for one in self._problems:
-            if one.reason == levels.NEARLY_FULL:
-                self._states[one.cluster][one.subject.removeprefix(f"{one.cluster}/")] = DiskState(is_full=True)
+        reasons = (levels.NEARLY_FULL, levels.NOT_MEASURED)
+        self._set_problems([problem for problem in reported if problem.reason in reasons])
+        for problem in self._problems:
+            if problem.reason == levels.NEARLY_FULL:
+                site_id = problem.subject.removeprefix(f"{problem.cluster}/")
+                self._states[problem.cluster][site_id] = DiskState(is_full=True)
 
     def _report(self, cluster: str, sites: Sequence[Site]) -> None:
-        """Replace the disks and problems of a cluster. Without periodic measurements, they would stay for ever."""
+        """Replace the disks and problems of a cluster in the overview, and forget the nodes that have left.
+
+        Does nothing without periodic measurements, because the report would then stay for ever.
+        """
         if not self._interval_s:
             return
-        before = {one.subject: one for one in self._problems if one.cluster == cluster}
+        before = {problem.subject: problem for problem in self._problems if problem.cluster == cluster}
         self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
         disks = {f"{cluster}/{site.id}": disk for site in sites if (disk := levels.summary_of(self._state(site)))}
         self._parts.show(cluster, disks)
@@ -211,9 +234,10 @@ class Disks:
             blank = levels.node_problem(cluster, site.id, site.name)
             state = self._state(site)
             found.append(levels.disk_problem(blank, state, before.get(blank.subject), now_s, is_automatic=is_automatic))
-        self._set([*(one for one in self._problems if one.cluster != cluster), *filter(None, found)])
+        elsewhere = [problem for problem in self._problems if problem.cluster != cluster]
+        self._set_problems([*elsewhere, *filter(None, found)])
 
-    def _set(self, problems: Sequence[ProblemView]) -> None:
+    def _set_problems(self, problems: Sequence[ProblemView]) -> None:
         self._problems = problems
         self._parts.publish("disks", problems)
 
@@ -222,9 +246,10 @@ async def _never(removed: ImageView) -> bool:
     return False
 
 
-async def _each(
+async def _on_each_node(
     sites: Sequence[Site], work: Callable[[Site], Awaitable[NodeCleaningView]]
 ) -> tuple[NodeCleaningView, ...]:
+    """Do the work for all sites, NODES_AT_ONCE at a time."""
     limit = asyncio.Semaphore(NODES_AT_ONCE)
 
     async def limited(site: Site) -> NodeCleaningView:

@@ -22,17 +22,19 @@ POLL_S = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Gauge:
-    """Creates no job whose image cannot be had."""
+    """Measures how full the disks of nodes are. It creates no job whose image is unavailable."""
 
     facts: NodeFacts
 
     async def measure(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
         """One reading for each of these nodes of one cluster. Every failure is a reading too."""
         if sites and sites[0].node:
-            return await self._limited(sites, limit_s)
-        return [one for some in await asyncio.gather(*(self._limited([s], limit_s) for s in sites)) for one in some]
+            return await self._run_within(sites, limit_s)  # one job covers all nodes of a Swarm
+        by_engine = await asyncio.gather(*(self._run_within([site], limit_s) for site in sites))
+        return [reading for readings in by_engine for reading in readings]
 
-    async def _limited(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
+    async def _run_within(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
+        """Measure nodes of a Swarm, or one plain Engine. A timeout or an error becomes the reading of each."""
         try:
             async with asyncio.timeout(limit_s):
                 return await self._on_swarm(sites) if sites[0].node else [await self._on_engine(sites[0])]
@@ -52,7 +54,10 @@ class Gauge:
         return [found.get(site.id, NoReport(Obstacle.ABSENT, "the node has left the Swarm")) for site in sites]
 
     async def _on_engine(self, site: Site) -> Reading:
-        """The container has a fixed name, so the next measurement removes one that a crash has left."""
+        """Measure a plain Engine with a container.
+
+        The container has a fixed name, so the next measurement removes one that a crash has left.
+        """
         jobs = self.facts.jobs
         name = f"{jobs.controller}-disk"
         driver = jobs.named(site.cluster, name, site.id)
@@ -71,10 +76,13 @@ class Gauge:
                 await driver.remove()
 
     async def _run(self, driver: JobDriver, job: Job) -> Reading:
+        """Run the container to its end, and parse its output."""
         await driver.prepare(job)
         await driver.create(job)
-        while (parts := await driver.observe()) and parts[0].end is None:
+        parts = await driver.observe()
+        while parts and parts[0].end is None:
             await self.facts.clock.sleep(POLL_S)
+            parts = await driver.observe()
         disks = output.disks(await driver.output(parts[0], None)) if parts else None
         why = output.failure(parts[0]) if parts else None
         return disks or why or NoReport(Obstacle.OTHER, "the job has reported nothing")

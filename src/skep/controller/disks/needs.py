@@ -16,7 +16,10 @@ from skep.store.documents import SpecDocument, is_readable, spec_of
 
 
 class StoredNeeds:
-    """`helpers` are the images of skep's own jobs and machines."""
+    """Lists the images that specs and their revisions name, each with the reason to keep it.
+
+    `helpers` are the images of skep's own jobs and machines.
+    """
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, helpers: Sequence[str]) -> None:
         self._catalog = catalog
@@ -24,7 +27,7 @@ class StoredNeeds:
         self._helpers = [Need(image, Keep.HELPER, "a helper of skep") for image in helpers if image]
 
     async def all(self) -> list[Need]:
-        """Raises RefusedError if a spec is unreadable, because it could need any image."""
+        """The needs of all objects. Raises RefusedError if a spec is unreadable, because it could need any image."""
         needs = list(self._helpers)
         for document in await self._catalog.list():
             if document.fault:
@@ -34,18 +37,21 @@ class StoredNeeds:
 
 
 def _needs_of(document: SpecDocument, record: Record) -> Iterator[Need]:
+    """The images of an object's present spec, of its last good release, and of its revisions."""
     name = f"{document.key.kind} {document.key.name}"
-    reason, detail = _present(document, name)
+    reason, detail = _reason_to_keep(document, name)
     yield from (Need(image, reason, detail) for image in (*_images(document.spec), record.image, record.image_id))
     paused = (document.paused.begun, document.paused.settled) if document.paused else ()
-    for image in (record.settled_image, record.settled_image_id, *(one for text in paused for one in _images(text))):
+    paused_images = [image for text in paused for image in _images(text)]
+    for image in (record.settled_image, record.settled_image_id, *paused_images):
         yield Need(image, Keep.REVISION, f"the last good release of {name}")
     for revision in document.history:
         for image in _images_of_revision(revision):
             yield Need(image, Keep.REVISION, f"revision {revision.generation} of {name}")
 
 
-def _present(document: SpecDocument, name: str) -> tuple[Keep, str]:
+def _reason_to_keep(document: SpecDocument, name: str) -> tuple[Keep, str]:
+    """The reason to keep the images of the present spec, and its text for users."""
     spec = spec_of(document.spec)
     if document.key.kind is Kind.GROUP:
         return Keep.LISTED, f"Images of {name}"
@@ -57,16 +63,16 @@ def _present(document: SpecDocument, name: str) -> tuple[Keep, str]:
 def _images_of_revision(revision: Revision) -> Iterator[str]:
     yield from _images(revision.spec)
     if deploy := revision.deploy:
-        yield from (image for one in deploy.displaced for image in _images(one.workload))
-        for pinned in (*deploy.images, *(one.image for one in deploy.displaced if one.image)):
+        yield from (image for displaced in deploy.displaced for image in _images(displaced.workload))
+        for pinned in (*deploy.images, *(displaced.image for displaced in deploy.displaced if displaced.image)):
             yield from (pinned.image, pinned.image_id)
 
 
 def _images(text: bytes) -> Sequence[str]:
-    """No rollback can return to an unreadable revision."""
+    """The images that a stored spec names. An unreadable revision has none, because no rollback can return to it."""
     spec = spec_of(text) if is_readable(text) else None
     if isinstance(spec, WorkloadSpec):
-        return [spec.image, *(one.source for one in spec.mounts if one.type == "image")]
+        return [spec.image, *(mount.source for mount in spec.mounts if mount.type == "image")]
     if isinstance(spec, StackSpec):
         return [image for service in spec.contents.services for image in images_in(service.body)]
     return spec.images if isinstance(spec, GroupSpec) else ()

@@ -26,7 +26,10 @@ from skep.ports import Engine
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A Swarm's `node`, or a plain Engine, whose `id` is its source."""
+    """A place with a disk and images: a Swarm's `node`, or else a plain Engine.
+
+    `id` is the node's ID, or the engine's `source`.
+    """
 
     cluster: str
     id: str
@@ -43,16 +46,19 @@ class Registries:
     def __init__(self, login_for: Callable[[str], str | None]) -> None:
         self._login_for = login_for
         self._digests: dict[str, str] = {}
-        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._silent: dict[tuple[str, str], RegistryError] = {}
 
     async def ask(self, engine: Engine, reference: str) -> str | RegistryError:
-        """The digest, or "" if the registry has no such image. No engine waits twice for a silent registry."""
+        """Look up the image's digest through the engine. Returns "" if the registry has no such image, or the error.
+
+        No engine waits twice for a silent registry.
+        """
         host = registry_host(reference)
         if silence := self._silent.get((engine.endpoint, host)):
             return RegistryError(silence.failure, f"{host} does not respond")
         key = f"{engine.endpoint} {reference}" if _is_loopback(host) else reference
-        async with self._turns[key]:
+        async with self._locks[key]:
             if key not in self._digests:
                 try:
                     found = await engine.pin_image(reference, self._login_for(reference), insist=True)
@@ -65,7 +71,7 @@ class Registries:
 
 
 def _is_loopback(host: str) -> bool:
-    """Each node may have another registry there."""
+    """Whether the registry is at a loopback address, where each node may have a different one."""
     name = urlsplit(f"//{host}").hostname or ""
     return name in ("localhost", "::1") or name.startswith("127.")
 
@@ -83,16 +89,16 @@ class Sweeps:
         """All nodes or engines in any state, sorted by name."""
         if why := unplaced(cluster, await self.clusters.names()):
             raise NotFoundError(why)
-        sight = await self.static.snapshot(cluster) if self.static.has(cluster) else None
-        if sight and sight.kind is ClusterKind.CLASSIC:
+        snapshot = await self.static.snapshot(cluster) if self.static.has(cluster) else None
+        if snapshot and snapshot.kind is ClusterKind.CLASSIC:
             raise RefusedError(f"cluster {cluster} is a classic Swarm. Cleaning needs Swarm mode or plain Engines")
-        if sight and sight.kind is ClusterKind.ENGINE:
-            names = names_of(sight)
-            found = [Site(cluster, one.source, names.get(one.source, one.source)) for one in sight.engines]
+        if snapshot and snapshot.kind is ClusterKind.ENGINE:
+            names = names_of(snapshot)
+            sources = [engine.source for engine in snapshot.engines]
+            found = [Site(cluster, source, names.get(source, source)) for source in sources]
         else:
-            found = [
-                Site(cluster, one.id, one.name, one) for one in await (await self.clusters.manager(cluster)).nodes()
-            ]
+            manager = await self.clusters.manager(cluster)
+            found = [Site(cluster, node.id, node.name, node) for node in await manager.nodes()]
         return sorted(found, key=lambda site: (site.name, site.id))
 
     async def sweep(self, site: Site, registries: Registries, *, dry_run: bool = False) -> AsyncGenerator[ImageView]:
@@ -102,17 +108,25 @@ class Sweeps:
         needs = await self._needs(site, engine)
         answers: dict[str, str | RegistryError] = {}
         for image in held:
-            is_current = dry_run
-            while isinstance(kept := images.decide(image, needs, answers), images.Lookup) or not (kept or is_current):
-                if isinstance(kept, images.Lookup):
-                    answers[kept.reference] = await registries.ask(engine, kept.reference)
-                    is_current = dry_run
-                else:  # a deploy may have begun meanwhile
+            # A deploy may begin at any time, so the last thing before a removal is to read the needs again.
+            are_needs_fresh = False
+            while True:
+                decision = images.decide(image, needs, answers)
+                if isinstance(decision, images.Lookup):
+                    answers[decision.reference] = await registries.ask(engine, decision.reference)
+                    are_needs_fresh = False
+                elif decision or dry_run or are_needs_fresh:
+                    break
+                else:
                     needs = await self._needs(site, engine)
-                    is_current = True
-            yield images.image_view(image, kept if kept or dry_run else await _remove(engine, image))
+                    are_needs_fresh = True
+            reason_to_keep = decision
+            if not (reason_to_keep or dry_run):
+                reason_to_keep = await _remove(engine, image)
+            yield images.image_view(image, reason_to_keep)
 
     async def _engine(self, site: Site) -> Engine:
+        """The site's own engine. Raises RefusedError if a node's endpoint leads to another engine."""
         if site.node is None:
             return self.static.engine(site.cluster, site.id)
         engine = await self.engines.of_node(site.cluster, site.node)
@@ -121,11 +135,15 @@ class Sweeps:
         return engine
 
     async def _needs(self, site: Site, engine: Engine) -> list[Need]:
-        """The specs are read last, because a deploy begins there."""
+        """The images that the site's containers, its Swarm's services and all stored specs need.
+
+        The specs are read last, because a deploy begins there.
+        """
         needs = list(images.container_needs(await engine.containers({})))
         if site.node:
             try:
-                needs += images.service_needs(await (await self.clusters.manager(site.cluster)).services())
+                manager = await self.clusters.manager(site.cluster)
+                needs += images.service_needs(await manager.services())
             except UnavailableError:
                 self.clusters.doubt(site.cluster)
                 raise
@@ -133,7 +151,7 @@ class Sweeps:
 
 
 async def _remove(engine: Engine, image: HeldImage) -> Need | None:
-    """Returns the engine's reason if the image stays."""
+    """Remove the image. If the engine refuses, return its reason."""
     try:
         await engine.remove_image(image)
     except ConflictError as error:

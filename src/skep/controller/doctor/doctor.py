@@ -9,7 +9,7 @@ from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import RealMounts
-from skep.controller.node_facts.session import ProbeSession, at_once
+from skep.controller.node_facts.session import ProbeSession, gather_findings
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
@@ -24,13 +24,17 @@ from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.volumes.sites import SwarmData, sites
 from skep.ports import Clock
 
-PATIENCE_S = 10.0
-"""The time in which the nodes tell each other about a new container."""
+OVERLAY_GRACE_S = 10.0
+"""The grace period of the overlay test, in which the nodes tell each other about a new container."""
 
 
 @dataclass(frozen=True, slots=True)
 class Doctor:
-    """UnavailableError and NotReadyError mean that no manager responds."""
+    """Runs checkups. UnavailableError and NotReadyError mean that no manager responds.
+
+    `gaps` lists what would not come back after the loss of all hosts. A checkup shows those, but does not fail for
+    them.
+    """
 
     facts: NodeFacts
     mounts: RealMounts
@@ -49,49 +53,62 @@ class Doctor:
             nodes = session.nodes
             data, usage = await self._read(cluster)
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
-            found += await at_once(
-                [self._nodes(session, data, usage), _networks(session, usage), session.overlays(nodes, PATIENCE_S)]
-            )
+            checks = [
+                self._check_nodes(session, data, usage),
+                _check_networks(session, usage),
+                session.overlays(nodes, OVERLAY_GRACE_S),
+            ]
+            found += await gather_findings(checks)
             found += (mount_finding(node, mounts) for node in nodes)
             lasting = beside_maintenance(found, nodes)
             if not (was_forming or await self.forming.lasts(cluster)):
                 await self.records.update(
                     cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting))
                 )
-        found.sort(key=lambda one: ([*Check].index(one.check), one.network, one.node, one.node_id))
+        found.sort(key=lambda finding: ([*Check].index(finding.check), finding.network, finding.node, finding.node_id))
         passed = not any(finding.result.fails for finding in found)
         return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), await self.gaps(cluster, data))
 
     async def _require_swarm(self, cluster: str) -> None:
+        """Raise unless the cluster exists, is a Swarm, and has a manager that responds."""
         jobs = self.facts.jobs
         if why := unplaced(cluster, await jobs.clusters.names()):
             raise NotFoundError(why)
-        if jobs.static.has(cluster) and (kind := (await jobs.static.snapshot(cluster)).kind) in NO_SWARM:
-            raise RefusedError(f"cluster {cluster} is not a Swarm: {NO_SWARM[kind]}")
+        if jobs.static.has(cluster):
+            kind = (await jobs.static.snapshot(cluster)).kind
+            if kind in NO_SWARM:
+                raise RefusedError(f"cluster {cluster} is not a Swarm: {NO_SWARM[kind]}")
         await jobs.clusters.manager(cluster)
 
     async def _read(self, cluster: str) -> tuple[SwarmData, subnets.Usage]:
+        """Read the Swarm's objects from a manager, and work out the use of its subnets."""
         async with self.facts.jobs.manager(cluster) as manager:
             data = await self.pins.read(cluster, manager)
             tasks = [*data.tasks, *await manager.tasks({"runtime": ["attachment"]})]
             return data, subnets.live_usage(await manager.cluster_objects("network"), data.services, tasks, data.nodes)
 
-    async def _nodes(self, session: ProbeSession, data: SwarmData, usage: subnets.Usage) -> list[Finding]:
+    async def _check_nodes(self, session: ProbeSession, data: SwarmData, usage: subnets.Usage) -> list[Finding]:
         homes = self._homes(session.cluster, data)
         reports = await session.reports(homes)
         context = Context(session.cluster, self.clock.wall_s(), homes, subnets.balanced_services(usage, data.services))
         return [finding for node in session.nodes for finding in node_findings(node, reports[node.id], context)]
 
     def _homes(self, cluster: str, data: SwarmData) -> dict[str, Home]:
-        """The volumes of which only one copy counts."""
+        """The node of each pinned volume, and the nodes with its old copies, by the volume's name.
+
+        A pin keeps a service on the node that has its volume, so only that node's copy counts.
+        """
+        if cluster in self.pins.shared:  # all nodes see the same files
+            return {}
         found = {}
-        for site in sites(data) if cluster not in self.pins.shared else ():
+        for site in sites(data):
             if site.pin and not site.pin.exempt and (site.pin.labelled or site.volume in data.pins):
                 copies = old_copies_by_node(self.pins.transfers.document(cluster, site.volume), data.nodes)
                 found[site.volume] = Home(site.pin.node_id, site.pin.node_name, frozenset(copies))
         return found
 
 
-async def _networks(session: ProbeSession, usage: subnets.Usage) -> list[Finding]:
+async def _check_networks(session: ProbeSession, usage: subnets.Usage) -> list[Finding]:
+    """Check the hosts' own networks."""
     reports = await session.read(session.nodes, "network", requests.network_job, output.host_network)
     return [*network_findings(session.nodes, reports, usage)]

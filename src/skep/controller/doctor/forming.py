@@ -14,7 +14,7 @@ FORMING_MAX_S = 1800.0
 
 @dataclass(frozen=True, slots=True)
 class Forming:
-    """Reads only the store."""
+    """Recognises a forming Swarm by the state of its groups. It reads only the store."""
 
     catalog: SpecCatalog
     topology: Topology
@@ -26,6 +26,8 @@ class Forming:
         groups = await self.catalog.list(Kind.GROUP)
         for group, place in zip(groups, self.topology.places(groups), strict=True):
             is_recent = place.cluster == cluster and abs(self.clock.wall_s() - group.spec_ms / 1000) < FORMING_MAX_S
-            if is_recent and (group.removed or (await self.observations.record(group.key)).settled != group.generation):
+            if not is_recent:
+                continue
+            if group.removed or (await self.observations.record(group.key)).settled != group.generation:
                 return True
         return False

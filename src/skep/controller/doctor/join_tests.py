@@ -20,6 +20,7 @@ from skep.planner.doctor.output import absence
 from skep.planner.doctor.problems import join_problem
 
 TITLE = "tests of new hosts"
+"""The name of this work in problems."""
 
 TOGETHER_S = 5.0
 """Hosts that join within this time share a test."""
@@ -33,7 +34,11 @@ _NO_IMAGE = Finding(Check.OVERLAY, CheckResult.UNKNOWN, "the image of the settin
 
 
 class JoinTests:
-    """A leader task that calls no engine unless a test is owed. `publish` replaces the problems of a source."""
+    """Tests the overlay network of new hosts, and repeats a failed test until it passes.
+
+    It runs on the leader, and calls no engine unless a host is untested. `publish` replaces the problems of a source in
+    the overview.
+    """
 
     def __init__(
         self,
@@ -69,7 +74,10 @@ class JoinTests:
         return untested
 
     async def _step(self) -> float:
-        """An unreachable cluster does not keep the others from their tests."""
+        """Run the tests that are due, and return the wall time of the next one.
+
+        An unreachable cluster does not keep the others from their tests.
+        """
         untested = await self.report()
         now_s = self._clock.monotonic_s()
         ids = (host.node_id for hosts in untested.values() for host in hosts)
@@ -81,10 +89,14 @@ class JoinTests:
                 with self._supervisor.guard(TITLE, cluster):
                     await self._test(cluster, hosts)
                 self._due_s |= {host.node_id: self._clock.monotonic_s() + RETEST_S for host in hosts}
-        return self._clock.wall_s() + min(self._due_s.values(), default=math.inf) - self._clock.monotonic_s()
+        next_due_s = min(self._due_s.values(), default=math.inf)
+        return self._clock.wall_s() + next_due_s - self._clock.monotonic_s()
 
     async def _test(self, cluster: str, hosts: Sequence[HostRecord]) -> None:
-        """A node that is drained or down gets its test later. A Swarm's only node needs none."""
+        """Test these hosts of one cluster, and store the results.
+
+        A node that is drained or down gets its test later. A Swarm's only node needs none.
+        """
         nodes = await self._hosts.read_nodes(cluster)
         able = {id for id, node in nodes.items() if not absence(node)}
         ready = {host.node_id: host for host in hosts if host.node_id in able and not host.leaving}
@@ -98,7 +110,7 @@ class JoinTests:
                 await self._judge(cluster, ready[id], finding)
 
     async def _judge(self, cluster: str, host: HostRecord, finding: Finding) -> None:
-        """Only a test that passes ends a fault."""
+        """Store a test's result, or give up after ATTEMPTS without one. Only a test that passes ends a known fault."""
         self._attempts[host.node_id] += 1
         if finding.result in (CheckResult.OK, CheckResult.FAILED):
             await self._store(cluster, host, finding if finding.result.fails else None)
@@ -108,6 +120,8 @@ class JoinTests:
             await self._store(cluster, host, None)
 
     async def _store(self, cluster: str, host: HostRecord, fault: Finding | None) -> None:
+        """Record the host as tested. With a `fault`, it stays untested, so that the test is repeated."""
+
         def tested(now: HostRecord | None) -> HostRecord | None:
             if now is None or now.node_id != host.node_id:
                 return now

@@ -11,7 +11,11 @@ from skep.store.documents import CHECKUPS_PATH
 
 
 class CheckupRecords:
-    """`schedules` go by cluster. `publish` replaces the problems of a source in the overview."""
+    """The stored results of scheduled checkups, with one record for each cluster.
+
+    `schedules` has the schedule of each cluster that has one. `publish` replaces the problems of a source in the
+    overview.
+    """
 
     def __init__(
         self, store: LeaderStore, schedules: Mapping[str, str], publish: Callable[[str, Sequence[ProblemView]], None]
@@ -28,11 +32,11 @@ class CheckupRecords:
             await self._documents.put(cluster, None)
 
     async def get(self, cluster: str) -> CheckupRecord:
-        """An unreadable record counts as empty: the next checkup finds everything again."""
+        """The cluster's record. An unreadable one counts as empty: the next checkup finds everything again."""
         return await self._documents.get(cluster) or CheckupRecord()
 
     async def update(self, cluster: str, change: Callable[[CheckupRecord], CheckupRecord]) -> None:
-        """Does nothing for a cluster without a schedule."""
+        """Change the cluster's record. Does nothing for a cluster without a schedule."""
         if cluster in self.schedules:
             await self._documents.update(cluster, CheckupRecord(), change)
 

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from skep.controller.node_facts.probes import Probes
 from skep.controller.node_facts.readings import Parser
-from skep.controller.node_facts.session import ProbeSession, absent
+from skep.controller.node_facts.session import ProbeSession, absences
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.group_images import GroupImages
@@ -29,16 +29,19 @@ from skep.ports import Clock, Engine
 
 T = TypeVar("T")
 
-RETURN_PATIENCE_S = 60.0
-"""The time in which a node that has just restarted finds the others, and hears of their containers."""
+REJOIN_GRACE_S = 60.0
+"""The grace period in which a node that has just restarted finds the others, and hears of their containers."""
 
 WITNESSES = 3
-"""The other nodes in the test of one node. One of them may have a fault of its own."""
+"""The number of other nodes in the overlay test of a node. One of them may have a fault of its own."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """UnavailableError and NotReadyError mean that no manager responds."""
+    """Answers questions about the nodes of a Swarm by running probes, which are temporary jobs, on them.
+
+    UnavailableError and NotReadyError mean that no manager responds.
+    """
 
     jobs: Jobs
     probes: Probes
@@ -68,18 +71,21 @@ class NodeFacts:
         raise NotReadyError(f"cluster {cluster} does not list node {node_id}")
 
     async def overlays_of(self, cluster: str, node_ids: Collection[str]) -> dict[str, Finding]:
-        """The worst finding of the names and packets between each of these nodes and a few others, by node ID."""
+        """Test names and packets between these nodes and a few others. Returns each one's worst finding by its ID."""
         async with self.session(cluster) as session:
             own = [node for node in session.nodes if node.id in node_ids]
             able = [node for node in session.nodes if not output.absence(node)]
             others = [node for node in able if node.id not in node_ids]
-            found = await session.overlays([*own, *others[:WITNESSES]], RETURN_PATIENCE_S) if own else []
+            found = await session.overlays([*own, *others[:WITNESSES]], REJOIN_GRACE_S) if own else []
 
         def worst_of(node: Node) -> Finding:
             findings = (finding for finding in found if finding.node_id == node.id)
             worst = min(findings, key=lambda finding: [*CheckResult].index(finding.result))
-            is_lost = worst.result is CheckResult.NOT_CHECKED and any(other is not node for other in able)
-            return replace(worst, result=CheckResult.UNKNOWN) if is_lost else worst
+            # Only a node without any peer is excused from the test.
+            has_peer = any(other is not node for other in able)
+            if worst.result is CheckResult.NOT_CHECKED and has_peer:
+                return replace(worst, result=CheckResult.UNKNOWN)
+            return worst
 
         return {node.id: worst_of(node) for node in own}
 
@@ -96,13 +102,16 @@ class NodeFacts:
         """Run a job on these nodes, or on all. The result goes by node ID, and lacks those that have left the Swarm."""
         nodes = [node for node in await self._nodes(cluster) if node_ids is None or node.id in node_ids]
         if all(map(output.absence, nodes)):
-            return {**absent(nodes)}
+            return {**absences(nodes)}
         async with self.session(cluster) as session:
             return await session.read(nodes, name, job, parse)
 
     @asynccontextmanager
     async def session(self, cluster: str) -> AsyncIterator[ProbeSession]:
-        """For several jobs at once. A Swarm has one session at a time, so the block must not ask for a reading."""
+        """Open a session for several jobs, and remove them afterwards.
+
+        A Swarm has one session at a time, so the block must not ask for a reading: it would wait for itself.
+        """
         async with self.probes.turn(cluster) as prefix:
             async with self.jobs.manager(cluster) as manager:
                 image = await self._image(cluster, manager)
@@ -119,7 +128,10 @@ class NodeFacts:
             return sorted(await manager.nodes(), key=lambda node: node.id)
 
     async def _image(self, cluster: str, manager: Engine) -> str:
-        """The example's image is busybox too. Under its alias, no registry can supply another one."""
+        """Choose the probes' image: the example's if all nodes get it from their groups, or else the helper image.
+
+        The example's image is busybox too. Under its alias, no registry can supply another one.
+        """
         copied = alias(EXAMPLE_IMAGE)
         has_example = self.image.name == HELPER_IMAGE and await manager.image(copied) is not None
         if has_example and await self.group_images.reaches_all(cluster, EXAMPLE_IMAGE, manager):

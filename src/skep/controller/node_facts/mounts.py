@@ -1,4 +1,6 @@
-"""Looks at what running containers really mount. `planner/volumes/real_mounts.py` judges it.
+"""Finds the anonymous volumes of running containers, and whether they hold files.
+
+Such files are lost with their container. `planner/volumes/real_mounts.py` judges what is found.
 
 A container's mounts never change, and its node's engine lists them if skep reaches that. So a job is needed only to
 look into an anonymous volume, and once for each container on other nodes.
@@ -24,25 +26,33 @@ from skep.ports import Engine
 NODE_LABEL = "com.docker.swarm.node.id"
 
 LIST_S = 5.0
+"""The time limit of a listing."""
+
 REQUEST_S = 15.0
-"""The time for a listing, and for the rest of a look that a request waits for. A client waits for 30 s."""
+"""The time limit for the rest of a look that a request waits for. A client waits for 30 s."""
 
 Wanted = Callable[[LiveContainer, Sequence[AnonymousMount] | None], bool]
 """Whether a container is worth a job, given its anonymous mounts. None means that they are unknown."""
 
 
 def every(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
-    """Leave nothing unknown."""
+    """Choose every container for a job, so that nothing stays unknown."""
     return True
 
 
 def likely(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
-    """For everyday commands, which should not wait for a job because of a service without any known volume."""
+    """Choose only the containers that have data, or are known to have an anonymous volume.
+
+    This is for everyday commands, which should not wait for a job because of a service without any known volume.
+    """
     return container.has_data or mounts is not None
 
 
 class RealMounts:
-    """`engine_of` returns a node's own engine, if that is known. `listeners` are called when a look finds files."""
+    """Looks at the anonymous volumes of containers, and remembers the results while the containers run.
+
+    `engine_of` returns a node's own engine, if that is known. `listeners` are called when a look finds files.
+    """
 
     def __init__(
         self, facts: NodeFacts, pins: Pins, engine_of: Callable[[str, Node], Awaitable[Engine | None]]
@@ -51,7 +61,7 @@ class RealMounts:
         self._pins = pins
         self._engine_of = engine_of
         self._known: dict[str, Sequence[AnonymousMount]] = {}
-        """By container ID."""
+        """The anonymous mounts that earlier looks have found, by container ID."""
         self._running: dict[str, set[str]] = {}
         """By cluster, the IDs of the containers at the last look. Others are forgotten."""
         self.listeners: list[Callable[[], None]] = []
@@ -79,7 +89,8 @@ class RealMounts:
         if containers is None:
             specs = (spec for spec in await self._pins.declared(cluster) if services is None or spec.name in services)
             return MountReport(unlisted={spec.name: why for spec in specs if any(map(is_kept, spec.mounts))})
-        return mount_report(containers, self._known, {doubt.id: why for doubt in self.doubtful(containers, wanted)})
+        unseen = {container.id: why for container in self.doubtful(containers, wanted)}
+        return mount_report(containers, self._known, unseen)
 
     @property
     def has_found_files(self) -> bool:
@@ -90,11 +101,14 @@ class RealMounts:
         return mount_report(containers, self._known, {})
 
     async def _list(self, cluster: str, names: Collection[str] | None, node_id: str) -> list[LiveContainer]:
-        """A plain Engine keeps the volumes of a stopped container, so it needs no look."""
+        """List the running containers of these services on this node, or on all, and forget those that have ended.
+
+        A plain Engine keeps the volumes of a stopped container, so it needs no look.
+        """
         jobs = self.facts.jobs
-        if (names is not None and not names) or (
-            jobs.static.has(cluster) and jobs.static.known(cluster).kind in NO_SWARM
-        ):
+        if names is not None and not names:
+            return []
+        if jobs.static.has(cluster) and jobs.static.known(cluster).kind in NO_SWARM:
             return []
         async with jobs.manager(cluster) as manager:
             listed = await manager.services()
@@ -110,31 +124,40 @@ class RealMounts:
         return [container for container in containers if node_id in ("", container.node.id)]
 
     async def _read(self, cluster: str, containers: Sequence[LiveContainer], wanted: Wanted) -> MountReport:
+        """Ask the engines about new containers, and run a job for those that are still in doubt."""
         nodes = {container.node.id: container.node for container in containers if container.id not in self._known}
         await asyncio.gather(*(self._ask_engine(cluster, node) for node in nodes.values()))
         doubtful = self.doubtful(containers, wanted)
         unseen = await self._run_job(cluster, doubtful) if doubtful else {}
         report = mount_report(containers, self._known, unseen)
-        for listener in self.listeners if doubtful and report.files else ():
-            listener()
+        if doubtful and report.files:
+            for listener in self.listeners:
+                listener()
         return report
 
     async def _ask_engine(self, cluster: str, node: Node) -> None:
+        """Note the anonymous mounts that the node's own engine lists. If it cannot be reached, they stay unknown."""
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(LIST_S):
                 engine = await self._engine_of(cluster, node)
                 listed = await engine.containers({NODE_LABEL: node.id}) if engine else ()
-            for container in (container for container in listed if container.id in self._running[cluster]):
-                uses = (use for use in container.volumes if is_named_by_docker(use.name))
-                self._known.setdefault(container.id, [AnonymousMount(use.name, use.target) for use in uses])
+            for container in listed:
+                if container.id in self._running[cluster]:
+                    uses = (use for use in container.volumes if is_named_by_docker(use.name))
+                    self._known.setdefault(container.id, [AnonymousMount(use.name, use.target) for use in uses])
 
     def doubtful(self, containers: Sequence[LiveContainer], wanted: Wanted = every) -> list[LiveContainer]:
-        """The containers that need a job."""
-        at_stake = ((c, c.at_stake(self._known[c.id]) if c.id in self._known else None) for c in containers)
-        return [container for container, mounts in at_stake if mounts != [] and wanted(container, mounts)]
+        """The `wanted` containers that need a job: their mounts are unknown, or could hold files that matter."""
+        found = []
+        for container in containers:
+            known = self._known.get(container.id)
+            mounts = None if known is None else container.at_stake(known)
+            if (mounts is None or mounts) and wanted(container, mounts):
+                found.append(container)
+        return found
 
     async def _run_job(self, cluster: str, containers: Sequence[LiveContainer]) -> dict[str, NoReport]:
-        """Returns why containers were not read, by their ID."""
+        """Read and note these containers' mounts with a job. Returns why containers were not read, by their ID."""
         nodes = {container.id: container.node.id for container in containers}
         unseen = {}
         found = await self.facts.read(

@@ -23,7 +23,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ProbeSession:
-    """The names of its jobs begin with `prefix`. `nodes` are all of the Swarm. Results go by node ID."""
+    """Creates probe jobs in one Swarm, and returns their results by node ID. `NodeFacts.session` opens it.
+
+    The names of its jobs begin with `prefix`. `nodes` are all nodes of the Swarm.
+    """
 
     jobs: Jobs
     probes: Probes
@@ -39,32 +42,33 @@ class ProbeSession:
         """Run a job on these nodes. No other job of the session may have this `name`."""
         target, reading = self._job(name, nodes)
         await reading.start(job(target))
-        return {**absent(nodes), **await reading.results(parse)}
+        return {**absences(nodes), **await reading.results(parse)}
 
     async def reports(self, volumes: Collection[str]) -> dict[str, NodeReport | NoReport]:
         """The report of each node, which looks for copies of these volumes."""
         target, reading = self._job("nodes", self.nodes)
         await reading.start(requests.node_job(target, volumes))
-        return {**absent(self.nodes), **await reading.reports()}
+        return {**absences(self.nodes), **await reading.reports()}
 
-    async def overlays(self, nodes: Sequence[Node], patience_s: float) -> list[Finding]:
+    async def overlays(self, nodes: Sequence[Node], grace_s: float) -> list[Finding]:
         """Test names and packets between these nodes, on each kind of network that is in use."""
         async with self.jobs.manager(self.cluster) as manager:
             networks = await manager.cluster_objects("network")
             services = await manager.services()
         free = subnets.probe_subnets(networks, len(nodes))
-        return await at_once(
-            self._overlay(f"overlay-{number}", nodes, kind, next(free, ""), patience_s)
+        return await gather_findings(
+            self._overlay(f"overlay-{number}", nodes, kind, next(free, ""), grace_s)
             for number, kind in enumerate(network_kinds(subnets.live_usage(networks, services).in_use()), 1)
         )
 
     async def _overlay(
-        self, name: str, nodes: Sequence[Node], kind: NetworkKind, subnet: str, patience_s: float
+        self, name: str, nodes: Sequence[Node], kind: NetworkKind, subnet: str, grace_s: float
     ) -> list[Finding]:
+        """Run the test on a temporary network of this kind."""
         target, reading = self._job(name, nodes)
         if len(target.nodes) < 2:
             alone = {node.id: NoReport(Obstacle.ABSENT, "no other node is active") for node in target.nodes}
-            return [*overlay_findings(kind, nodes, alone | absent(nodes), {})]
+            return [*overlay_findings(kind, nodes, alone | absences(nodes), {})]
         try:
             async with self.jobs.manager(self.cluster) as manager:
                 network = await manager.create_network(requests.probe_network(target.name, target.labels, kind, subnet))
@@ -72,11 +76,11 @@ class ProbeSession:
             reading.give_up(f"the Swarm refuses the probe's network: {error}")
         else:
             await reading.start(requests.probe_job(target, network))
-        seen = await reading.links(patience_s)
-        return [*overlay_findings(kind, nodes, absent(nodes) | reading.missing, seen)]
+        seen = await reading.links(grace_s)
+        return [*overlay_findings(kind, nodes, absences(nodes) | reading.missing, seen)]
 
     def _job(self, name: str, nodes: Sequence[Node]) -> tuple[Target, Reading]:
-        """The job runs on those of the nodes that can take it."""
+        """Prepare a job for those of the nodes that can take it. This creates nothing yet."""
         name = f"{self.prefix}-{name}"
         able = {node.id: node for node in nodes if not absence(node)}
         others = [node for node in self.nodes if node.id not in able]
@@ -84,13 +88,16 @@ class ProbeSession:
         return target, Reading(self.jobs, self.cluster, target, self.clock)
 
 
-def absent(nodes: Iterable[Node]) -> dict[str, NoReport]:
-    """The nodes that take no job, by ID."""
+def absences(nodes: Iterable[Node]) -> dict[str, NoReport]:
+    """The reason for each of the nodes that can take no job, by node ID."""
     return {node.id: why for node in nodes if (why := absence(node))}
 
 
-async def at_once(checks: Iterable[Awaitable[list[Finding]]]) -> list[Finding]:
-    """Make the checks at once. After an error, none goes on to create a probe."""
+async def gather_findings(checks: Iterable[Awaitable[list[Finding]]]) -> list[Finding]:
+    """Run the checks concurrently, and join their findings.
+
+    After an error, the others are cancelled, so that none goes on to create a probe.
+    """
     tasks = [asyncio.ensure_future(check) for check in checks]
     try:
         return [finding for findings in await asyncio.gather(*tasks) for finding in findings]
