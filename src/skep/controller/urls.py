@@ -1,4 +1,7 @@
-"""Probes the URLs of services: regularly, and for waits and rounds. `planner/urls/` decides."""
+"""Probes the URLs of services: regularly, and on demand for clients that wait and for rounds of maintenance.
+
+A probe is one request to the URL that a stack's service declares. `planner/urls/` decides what the replies mean.
+"""
 
 import asyncio
 import math
@@ -23,7 +26,7 @@ from skep.store.documents import URLS_PATH, SpecDocument, spec_of
 from skep.system.logs import log
 
 URLS = "the probes of URLs"
-"""The name of this work."""
+"""The name of this work in problems."""
 
 SPACING_S = 1.0
 """The shortest time between two probes of a service, however many clients wait for it."""
@@ -31,7 +34,10 @@ SPACING_S = 1.0
 
 @dataclass(slots=True)
 class _Service:
-    """`probed_s` is the monotonic start of its last finished probe."""
+    """A service that has a URL, and the state of its probes.
+
+    `watch` is the result of the probes so far. `probed_s` is the monotonic start of the last finished one.
+    """
 
     document: SpecDocument
     spec: WorkloadSpec
@@ -46,7 +52,10 @@ class _Service:
 
 
 class Urls:
-    """The results reach only views and problems. No reconcile reads them, so they cause no rollback or repair."""
+    """Probes the URL of each service in a task of its own, and reports lasting failures as problems.
+
+    No reconcile reads the results, so they cause no rollback or repair.
+    """
 
     def __init__(
         self,
@@ -74,7 +83,8 @@ class Urls:
 
     def view(self, key: Key) -> UrlView | None:
         """The last result. None unless the object has a URL."""
-        return self._services[key.name].view if key.kind is Kind.WORKLOAD and key.name in self._services else None
+        service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
+        return service.view if service else None
 
     async def probe(self, names: Iterable[str]) -> tuple[UrlView, ...]:
         """The results of probes that start after this call. Workloads without a URL are left out."""
@@ -96,12 +106,13 @@ class Urls:
             service.watch = Watch(self._records.known.get(name, UrlRecord()))
 
     async def run(self) -> None:
-        """The former leader's problems go on without a gap."""
+        """Start the tasks. The stored problems are published first, so that those of the former leader have no gap."""
         self._publish()
         for name in sorted({*self._services, *self._records.known}):
             self._tasks.start(name, name)
 
     def _follow(self, key: Key, document: SpecDocument | None) -> None:
+        """Track a changed spec: add, update or drop its service, and wake the service's task."""
         if key.kind is not Kind.WORKLOAD:
             return
         spec = _workload(document) if document and document.owner and not document.removed else None
@@ -111,12 +122,15 @@ class Urls:
             service.document = document
             service.spec = spec
             service.check = check
-        elif self._services.pop(key.name, None) is None:
+        elif key.name in self._services:
+            del self._services[key.name]  # its task deletes the record
+        else:
             return
         self._tasks.start(key.name, key.name)
         self._tasks.wake(key.name)
 
     async def _step(self, name: str) -> float | None:
+        """Probe once, store a changed record, and return the pause. A dropped service's record is deleted."""
         if (service := self._services.get(name)) is None:
             self._publish()
             await self._records.put(name, None)
@@ -127,6 +141,7 @@ class Urls:
         return service.watch.pause_s
 
     async def _refresh(self, service: _Service) -> None:
+        """Make sure of a result from a probe that starts after this call. Callers that wait together share a probe."""
         asked_s = self._clock.monotonic_s()
         async with service.lock:
             if service.probed_s > asked_s:
@@ -137,7 +152,10 @@ class Urls:
             service.probed_s = began_s
 
     async def _observe(self, service: _Service) -> Watch:
-        """The rollout is read before the probe, and the disruptions after it, when their effect has been seen."""
+        """Probe the URL, and return the service's next state. A paused site and a stopped service are not probed.
+
+        The rollout is read before the probe, and the disruptions after it, when their effect has been seen.
+        """
         if self._pause.is_on:
             return Watch(state=UrlState.PAUSED)
         spec = service.spec
@@ -154,6 +172,9 @@ class Urls:
         return after(service.watch, probe)
 
     async def _disruptions(self, spec: WorkloadSpec, cluster: str) -> Disruptions:
+        """The known events that may explain a failure of this service, such as a stopped database or a node that is
+        down.
+        """
         others = ((document, _workload(document)) for document in await self._catalog.list(Kind.WORKLOAD))
         needed = {other.name: (document, other) for document, other in others if other and may_need(spec, other)}
         views = await self._status.views_of([document for document, _ in needed.values()])
@@ -161,6 +182,7 @@ class Urls:
         return disruptions(cluster, ((needed[view.name][1], view) for view in views), problems)
 
     def _note(self, service: _Service, watch: Watch) -> None:
+        """Keep the new state, and tell the views, the log and the overview about it."""
         before = service.view
         service.watch = watch
         if (view := service.view) != before:
@@ -179,4 +201,6 @@ class Urls:
 
 
 def _workload(document: SpecDocument) -> WorkloadSpec | None:
-    return spec if not document.fault and isinstance(spec := spec_of(document.spec), WorkloadSpec) else None
+    """The document's spec, or None unless it is a readable workload."""
+    spec = None if document.fault else spec_of(document.spec)
+    return spec if isinstance(spec, WorkloadSpec) else None

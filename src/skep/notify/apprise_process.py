@@ -12,14 +12,14 @@ from skep.model.errors import Fault, InvalidError
 from skep.planner.alerts.text import has_failed, text_of, title_of
 
 COMMAND = (sys.executable, "-P", "-m", "skep.notify.apprise_program")
-"""The URL goes through standard input, because every user of a host can read command lines."""
+"""The child's command. The URL goes through standard input, because every user of a host can read command lines."""
 
 TIMEOUT_S = 45.0
-"""Loading takes a second, or many on a busy host. A mail takes several round trips."""
+"""The time limit for one message. Loading takes a second, or many on a busy host. A mail takes several round trips."""
 
 
 async def send(receiver: Receiver, message: Message) -> ReceiverAnswer:
-    """The process is killed after the timeout, and when the term ends."""
+    """Send the message through Apprise. The process is killed after the timeout, and when the call is cancelled."""
     request = {"url": receiver.url, "title": title_of(message), "text": text_of(message), "type": _type(message)}
     process = await asyncio.create_subprocess_exec(
         *COMMAND, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
@@ -39,7 +39,7 @@ async def send(receiver: Receiver, message: Message) -> ReceiverAnswer:
 
 
 def _type(message: Message) -> str:
-    """Services choose a colour or a sound by it."""
+    """Apprise's type of the message, by which services choose a colour or a sound."""
     states = {alert.state for alert in message.problems}
     if AlertState.NEW in states or states == {AlertState.OPEN} or any(map(has_failed, message.events)):
         return "failure"
@@ -52,19 +52,21 @@ def check(receivers: Sequence[Receiver], file: str) -> None:
     if not needing:
         return
     found = _faults([receiver.url for receiver in needing])
-    if faults := [Fault(text, f"notify.{one.name}", file) for one, text in zip(needing, found, strict=True) if text]:
+    faults = [
+        Fault(text, f"notify.{receiver.name}", file) for receiver, text in zip(needing, found, strict=True) if text
+    ]
+    if faults:
         raise InvalidError(faults)
 
 
 def _faults(urls: Sequence[str]) -> list[str]:
+    """The error for each URL, or "" for one that Apprise accepts."""
     if find_spec("apprise") is None:
-        return ["this URL needs Apprise: install skep-swarm with the extra `notify`, or use an https:// webhook"] * len(
-            urls
-        )
+        missing = "this URL needs Apprise: install skep-swarm with the extra `notify`, or use an https:// webhook"
+        return [missing] * len(urls)
     done = subprocess.run(COMMAND, input=json.dumps({"check": urls}).encode(), capture_output=True, check=False)
     if done.returncode:
-        return [f"Apprise exited with code {done.returncode}: install skep-swarm again with the extra `notify`"] * len(
-            urls
-        )
+        broken = f"Apprise exited with code {done.returncode}: install skep-swarm again with the extra `notify`"
+        return [broken] * len(urls)
     wrong = "Apprise does not accept this URL: check its scheme and its parts in Apprise's list of services"
     return ["" if is_valid else wrong for is_valid in json.loads(done.stdout)]

@@ -12,8 +12,11 @@ from typing import Any
 from apprise import Apprise, AppriseAsset, NotifyBase, NotifyFormat, OverflowMode
 
 
-class _Lines(logging.Handler):
-    """Apprise tells only its log what went wrong. The cause is in a debug line after a warning."""
+class _LogCollector(logging.Handler):
+    """Collects Apprise's log, the only place where it tells what went wrong.
+
+    The cause is in a debug line after a warning.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -30,6 +33,7 @@ class _Lines(logging.Handler):
 
 
 def _service(url: str) -> NotifyBase | None:
+    """Apprise's plugin for the URL, or None if it rejects the URL."""
     asset = AppriseAsset(
         app_id="skep",
         app_desc="skep",
@@ -49,7 +53,7 @@ def _send(request: dict[str, str]) -> dict[str, object]:
     if service.overflow_mode == OverflowMode.UPSTREAM:  # a service would refuse a long message at every attempt
         service.overflow_mode = OverflowMode.TRUNCATE
     apprise = Apprise(service)
-    lines = _Lines()
+    lines = _LogCollector()
     logger = logging.getLogger("apprise")
     logger.addHandler(lines)
     logger.setLevel(logging.DEBUG)
@@ -59,7 +63,7 @@ def _send(request: dict[str, str]) -> dict[str, object]:
 
 
 def main() -> None:
-    """Whatever a plugin prints stays out of the result."""
+    """Answer one request. Whatever a plugin prints stays out of the result."""
     request: dict[str, Any] = json.load(sys.stdin)
     with redirect_stdout(sys.stderr):
         result = [_service(url) is not None for url in request["check"]] if "check" in request else _send(request)

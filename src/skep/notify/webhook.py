@@ -15,16 +15,19 @@ from skep.planner.alerts.text import text_of, title_of
 from skep.system.http_client import KIB, connection_cause, read_start, system_tls_context
 
 TIMEOUT_S = 15.0
-"""For a whole request. Standard Webhooks recommends 15 to 30 s."""
+"""The time limit of a whole request. Standard Webhooks recommends 15 to 30 s."""
 
 RESPONSE_MAX = 64 * KIB
 
 _Result = tuple[int, ReceiverAnswer]
-"""With the HTTP status, or 0 if there was no response."""
+"""The HTTP status, or 0 if there was no response, and the answer."""
 
 
 async def post(receiver: Receiver, message: Message, now_s: float) -> ReceiverAnswer:
-    """A message that is too large for the receiver goes without its lists, or it would block all later ones."""
+    """Post the message to the receiver.
+
+    If it is too large for the receiver, it goes again without its lists. Otherwise it would block all later ones.
+    """
     whole = payload(message)
     status, answer = await _post(receiver, message, whole, now_s)
     if status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
@@ -45,16 +48,21 @@ async def _post(receiver: Receiver, message: Message, fields: dict[str, Any], no
 
 
 async def ping(receiver: Receiver) -> ReceiverAnswer:
-    """A GET, which all services for heartbeats accept."""
+    """Send a heartbeat. It is a GET, which all services for heartbeats accept."""
     _, answer = await _request("GET", receiver.url, {}, None)
     return answer
 
 
 def payload(message: Message) -> dict[str, Any]:
-    """`title` and `text` are safe to show in a chat. The other texts are exact."""
-    sort = "problems" if message.problems else "events" if message.events else "test"
+    """The JSON body of a message. Its `title` and `text` are safe to show in a chat. The other texts are exact."""
+    if message.problems:
+        kind = "problems"
+    elif message.events:
+        kind = "events"
+    else:
+        kind = "test"
     fields = asdict(message, dict_factory=lambda pairs: {_json_name(name): value for name, value in pairs})
-    return {"type": sort, "title": title_of(message), "text": text_of(message), **fields}
+    return {"type": kind, "title": title_of(message), "text": text_of(message), **fields}
 
 
 def _json_name(name: str) -> str:
@@ -62,7 +70,10 @@ def _json_name(name: str) -> str:
 
 
 async def _request(method: str, url: str, headers: dict[str, str], body: bytes | None) -> _Result:
-    """A redirect is a failure: it would turn the POST into a GET, or carry the message to another host."""
+    """Send one request. A timeout or a network error becomes a failed answer.
+
+    A redirect is a failure too: it would turn the POST into a GET, or carry the message to another host.
+    """
     try:
         async with (
             aiohttp.ClientSession(

@@ -1,4 +1,4 @@
-"""The leader task for alerts. Each receiver has tasks of its own, so a slow one delays no other."""
+"""Starts the couriers on the leader. Each receiver has tasks of its own, so a slow one delays no other."""
 
 import asyncio
 from collections.abc import Sequence
@@ -20,13 +20,13 @@ class Alerts:
         self._newest_event = 0
 
     def begin(self) -> None:
-        """Note where the stored events end, before this term adds any."""
+        """Note where the stored events end, before this leader adds any."""
         self._newest_event = self._parts.event_log.newest
 
     async def run(self) -> None:
         stored = {
-            one.key.removeprefix(OUTBOXES_PATH): _readable(one.key, one.value)
-            for one in await self._parts.store.list(OUTBOXES_PATH)
+            entry.key.removeprefix(OUTBOXES_PATH): _decode_outbox(entry.key, entry.value)
+            for entry in await self._parts.store.list(OUTBOXES_PATH)
         }
         async with asyncio.TaskGroup() as group:
             for name, courier in self._couriers.items():
@@ -38,8 +38,11 @@ class Alerts:
                 await self._discard(name, outbox)
 
     async def _discard(self, name: str, outbox: Outbox) -> None:
-        untold = (*outbox.message.problems, *outbox.message.events) if outbox.message else ()
-        if count := len(untold) + len(outbox.events) + sum(one.has_lasted and not one.told for one in outbox.watched):
+        """Delete the outbox of a receiver that has left the settings. An event counts what it was never told."""
+        in_message = (*outbox.message.problems, *outbox.message.events) if outbox.message else ()
+        untold = [problem for problem in outbox.watched if problem.has_lasted and not problem.told]
+        count = len(in_message) + len(outbox.events) + len(untold)
+        if count:
             text = f"it is no longer in the settings; undelivered problems and results: {count}"
             await self._parts.event_log.announce(f"{RECEIVER}/{name}", "AlertsDropped", text)
         try:
@@ -56,8 +59,8 @@ class Alerts:
         return await courier.test()
 
 
-def _readable(path: str, value: bytes) -> Outbox:
-    """An unreadable outbox starts empty, so its receiver is told all open problems again."""
+def _decode_outbox(path: str, value: bytes) -> Outbox:
+    """Decode a stored outbox. An unreadable one starts empty, so its receiver is told all open problems again."""
     try:
         return decode(Outbox, value)
     except RefusedError as error:

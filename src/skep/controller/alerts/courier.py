@@ -32,7 +32,7 @@ from skep.store.documents import OUTBOXES_PATH, encode
 from skep.system.logs import log
 
 TICK_S = 1.0
-"""Interval of decisions. They read only memory."""
+"""The pause between two decisions about an outbox. They read only memory."""
 
 HEARTBEAT_S = 60.0
 
@@ -58,7 +58,7 @@ class CourierParts:
 
 
 class Courier:
-    """Call `run` for a receiver of messages, and `beat` for a heartbeat."""
+    """Delivers to one receiver. Call `run` for a receiver of messages, and `beat` for a heartbeat."""
 
     def __init__(self, receiver: Receiver, parts: CourierParts) -> None:
         self.receiver = receiver
@@ -66,6 +66,7 @@ class Courier:
         self._clock = parts.clock
         self._outbox = Outbox()
         self._stored: Outbox | None = None
+        """The outbox as this courier last wrote it. None before its first write."""
         self._saving = asyncio.Lock()
         self._has_message = asyncio.Event()
         self._retry = asyncio.Event()
@@ -73,8 +74,12 @@ class Courier:
         self._is_store_failing = False
 
     async def run(self, outbox: Outbox, newest_event: int) -> None:
-        """Continue a stored outbox. A crash frees the numbers of unstored events, and new topics have no past."""
+        """Continue a stored outbox: fill it every TICK_S, and deliver its messages in a second task.
+
+        `newest_event` is the number of the last event that was stored before this server began to lead.
+        """
         if self._stored is None:  # after a restart of this task, the outbox in memory is newer
+            # A crash frees the numbers of unstored events, so the cursor may be ahead. New topics get no past events.
             cursor = min(outbox.cursor, newest_event) if outbox.on == self.receiver.on else newest_event
             self._outbox = replace(outbox, on=self.receiver.on, cursor=cursor)
         async with asyncio.TaskGroup() as group:
@@ -92,21 +97,24 @@ class Courier:
     # --- The outbox
 
     async def _collect_results(self) -> None:
+        """Queue the results of deploys and runs from the events since the outbox's cursor."""
         if not {Topic.DEPLOYS, Topic.JOBS}.intersection(self.receiver.on):
             return
         before = self._outbox
         events = self._parts.event_log.since(self._outbox.cursor)
         found, deploying = await self._parts.results.find(before.on, events, before.deploying, self._clock.wall_s())
-        if events and self._stored and (unread := events[0].seq - before.cursor - 1):
+        unread = events[0].seq - before.cursor - 1 if events else 0
+        if unread and self._stored:
             log.warning("events expired before alerts read them: raise events_kept", events=unread)
-        self._outbox = replace(
-            collect(self._outbox, found, deploying), cursor=events[-1].seq if events else before.cursor
-        )
+        cursor = events[-1].seq if events else before.cursor
+        # Not `before`: a delivery may have changed the outbox during the await.
+        self._outbox = replace(collect(self._outbox, found, deploying), cursor=cursor)
 
     def _decide(self) -> None:
+        """Update the watched problems from the overview, and compose a message if one is due."""
         monitor = self._parts.monitor
-        alerts = [one.alert for one in self._outbox.watched]
-        ruled_out = {one.id for one in alerts if monitor.rules_out(one.id, one.kind, one.name, one.cluster)}
+        alerts = [problem.alert for problem in self._outbox.watched]
+        ruled_out = {alert.id for alert in alerts if monitor.rules_out(alert.id, alert.kind, alert.name, alert.cluster)}
         findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s())
         outbox = watch(self._outbox, self.receiver, findings)
         self._outbox = compose(
@@ -114,7 +122,10 @@ class Courier:
         )
 
     async def _save(self) -> None:
-        """A moved cursor alone is not worth a write. If the store fails, alerts are needed most, so they go on."""
+        """Store the outbox if it has changed. A moved cursor alone is not worth a write.
+
+        A failed write is only logged: alerts are needed most when the store fails, so they go on.
+        """
         async with self._saving:
             outbox = self._outbox
             if self._stored and replace(self._stored, cursor=outbox.cursor) == outbox:
@@ -142,6 +153,7 @@ class Courier:
             await self._save()
 
     async def _deliver(self, message: Message) -> None:
+        """Send the message until the receiver accepts it, with a back-off between the attempts."""
         for attempts in count(1):
             answer = await self._attempt(message)
             self._report(answer, retry_after_s(attempts))
@@ -158,7 +170,7 @@ class Courier:
         failures = 0
         while True:
             began_s = self._clock.monotonic_s()
-            if await self._is_muted() or not await self._parts.health.is_well():
+            if await self._is_muted() or not await self._parts.health.is_healthy():
                 await self._clock.sleep(RETRY_S)
                 continue
             answer = await self._attempt(None)
@@ -168,7 +180,10 @@ class Courier:
             await self._pause(pause_s)
 
     async def _is_muted(self) -> bool:
-        """The heartbeat of a rehearsal would hide the death of the real site."""
+        """Whether heartbeats are withheld, because this site is paused or may still be paused.
+
+        A paused site may be the rehearsal of a rebuild. Its heartbeat would hide the death of the real site.
+        """
         return await self._parts.is_new() or self._parts.pause.is_on
 
     async def test(self) -> ReceiverAnswer:
@@ -183,22 +198,29 @@ class Courier:
         return answer
 
     async def _attempt(self, message: Message | None) -> ReceiverAnswer:
-        """An unexpected error ends no term, and only its type is shown: its text may hold the URL."""
+        """Send the message once, or a heartbeat for None.
+
+        An unexpected error becomes a failed answer. Only its type is shown, because its text may hold the URL.
+        """
         senders = self._parts.senders
         try:
-            return await (senders.send(self.receiver, message) if message else senders.ping(self.receiver))
+            if message:
+                return await senders.send(self.receiver, message)
+            return await senders.ping(self.receiver)
         except StaleTermError:
             raise
         except Exception as error:
             return ReceiverAnswer(False, f"cannot send: {type(error).__name__}")
 
     async def _pause(self, seconds: float) -> None:
+        """Wait for the next attempt. A successful `test` ends the wait early."""
         self._retry.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._retry.wait()
 
     def _report(self, answer: ReceiverAnswer, pause_s: float) -> None:
+        """Set or clear the problem of a failing receiver. `pause_s` is the time until the next attempt."""
         self._is_failing = not answer.accepted
         failing = [] if answer.accepted else [receiver_problem(self.receiver, answer, self._clock.wall_s() + pause_s)]
         self._parts.monitor.set_problems(f"{RECEIVER}/{self.receiver.name}", failing)

@@ -18,7 +18,10 @@ _FAILED = frozenset({"DeployFailed", "RevisionFailed", "ProgressDeadlineExceeded
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    """A deploy is a change that a user has applied. It has succeeded once its generation is rolled out."""
+    """Turns events into notices about runs and deploys.
+
+    A deploy is a change that a user has applied. It has succeeded once its generation is rolled out.
+    """
 
     catalog: SpecCatalog
     observations: Observations
@@ -26,7 +29,10 @@ class Results:
     async def find(
         self, on: Collection[Topic], events: Sequence[Event], deploying: Sequence[str], now_s: float
     ) -> tuple[list[Notice], list[str]]:
-        """Return the new results, and the keys whose deploy has not ended."""
+        """Return the new results for the topics `on`, and the keys whose deploy has not ended.
+
+        `deploying` has those keys from the previous call.
+        """
         found = [_notice(event) for event in events if event.reason in _RUNS and Topic.JOBS in on]
         if Topic.DEPLOYS not in on:
             return found, []
@@ -48,9 +54,14 @@ class Results:
         return found, unfinished
 
     async def _applied(self, key: str) -> SpecDocument | None:
-        """None for an object that is being deleted, and for a service, whose stack speaks for it."""
+        """The stored spec of an object that a user has applied.
+
+        None for an object that is being deleted, and for a service, whose stack speaks for it.
+        """
         document = await self.catalog.get(Key.parse(key))
-        return document if document and document.history and not document.removed and not document.owner else None
+        if not document or not document.history or document.removed or document.owner:
+            return None
+        return document
 
 
 def _notice(event: Event) -> Notice:

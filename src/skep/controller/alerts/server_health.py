@@ -15,18 +15,23 @@ from skep.ports import Clock
 from skep.store.documents import WRITE_TEST_PATH
 
 ALERTS = "alerts"
-"""The name of the couriers' work."""
+"""The name of the couriers' work in problems."""
 
 FAILING_S = 30.0
+"""Writes that keep failing for this long are a problem."""
+
 QUIET_S = 15.0
-"""Writes that keep failing for FAILING_S are a problem, until none has failed for QUIET_S.
+"""The problem ends once no write has failed for this long.
 
 One success proves little: a full disk may still take a small write.
 """
 
 
 class ServerHealth:
-    """`publish` replaces the problems of a source in the overview."""
+    """Watches the leader's writes to the store, and its work on the overview and on alerts.
+
+    Writes that keep failing become a problem. `publish` replaces the problems of a source in the overview.
+    """
 
     def __init__(
         self,
@@ -42,20 +47,25 @@ class ServerHealth:
         self._controller = controller
         self._publish = publish
         self._alarm = Alarm(clock)
+        # The monotonic times of the first and the last of the writes that have failed lately.
         self._first_s = math.inf
         self._last_s = -math.inf
-        """The monotonic times of the first and the last of the writes that have failed lately."""
         store.listeners.append(self._note_failure)
 
     @property
     def is_store_failing(self) -> bool:
         return self._last_s - self._first_s >= FAILING_S
 
-    async def is_well(self) -> bool:
-        """An idle server writes nothing, so this tries a write."""
+    async def is_healthy(self) -> bool:
+        """Whether the leader can report problems and write to the store.
+
+        An idle server writes nothing, so this tries a write.
+        """
         problems = (self._supervisor.problems.get(task) for task in (OVERVIEW, ALERTS))
-        is_mute = any(problem and problem.attention is Attention.NEEDS_YOU for problem in problems)
-        return not (is_mute or self.is_store_failing) and await self._can_write()
+        cannot_report = any(problem and problem.attention is Attention.NEEDS_YOU for problem in problems)
+        if cannot_report or self.is_store_failing:
+            return False
+        return await self._can_write()
 
     async def run(self) -> None:
         """After a failed write, try others until the store has recovered."""
