@@ -32,7 +32,7 @@ ROLE: Final = "skep:"
 """Prefix of the role in the subject's organizational unit."""
 
 NAME_MAX: Final = 64
-"""Characters of a common name (RFC 5280, ub-common-name)."""
+"""The most characters in a common name (RFC 5280, ub-common-name)."""
 
 SigningKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
 
@@ -73,13 +73,16 @@ class Pair:
 
     @property
     def key_pem(self) -> bytes:
-        """PKCS #8 without a passphrase, so that programs can start unattended."""
+        """The key as PEM, in PKCS #8 without a passphrase, so that programs can start unattended."""
         return self.key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
 
     def as_pkcs12(self, name: str, password: str) -> bytes:
-        """Both in one encrypted file. Uses 3DES, because older versions of macOS, iOS and Android cannot import AES."""
+        """The certificate and the key in one encrypted file.
+
+        It uses 3DES, because older versions of macOS, iOS and Android cannot import AES.
+        """
         encryption = (
             serialization.PrivateFormat.PKCS12.encryption_builder()
             .key_cert_algorithm(pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC)
@@ -100,7 +103,8 @@ def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[st
         raise InvalidError([name_fault(name)]) from error
     if role:
         parts.insert(0, x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, ROLE + role))
-    texts = dict.fromkeys([*([name] if Use.SERVER in uses and _alternative_name(name) else []), *addresses])
+    is_name_an_address = Use.SERVER in uses and _alternative_name(name) is not None
+    texts = (name, *addresses) if is_name_an_address else addresses
     places = {text: _alternative_name(text) for text in texts}
     faults = [
         Fault(f"{text!r} is neither a host name nor an IP address") for text, place in places.items() if place is None
@@ -185,7 +189,7 @@ def _utc(seconds: float) -> datetime:
 
 
 def _usage(*, signs: bool) -> x509.KeyUsage:
-    """A CA signs certificates and CRLs; other keys sign handshakes. ECDSA keys cannot encrypt."""
+    """The key usage: a CA `signs` certificates and CRLs, and other keys sign handshakes. ECDSA keys cannot encrypt."""
     return x509.KeyUsage(
         digital_signature=not signs,
         key_cert_sign=signs,
@@ -227,7 +231,7 @@ def _check_span(ca: x509.Certificate, now_s: float, days: int) -> None:
 
 
 def day(seconds: float) -> str:
-    """`2027-11-22`, in UTC."""
+    """The date in UTC, such as `2027-11-22`."""
     return f"{_utc(seconds):%Y-%m-%d}"
 
 
@@ -300,7 +304,9 @@ def ca_fault(cert: x509.Certificate) -> str:
     usage = _extension(cert, x509.KeyUsage)
     if basics is None or not basics.ca:
         return "is not a CA: its basic constraints lack CA:TRUE"
-    return "may not sign certificates: its key usage lacks keyCertSign" if usage and not usage.key_cert_sign else ""
+    if usage and not usage.key_cert_sign:
+        return "may not sign certificates: its key usage lacks keyCertSign"
+    return ""
 
 
 def is_for(cert: x509.Certificate, use: Use) -> bool:

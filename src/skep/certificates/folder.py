@@ -64,15 +64,15 @@ def read_bytes(path: Path) -> bytes:
 
 def certs_in(path: Path) -> list[x509.Certificate]:
     """All certificates of a file, at least one."""
-    return _of(path, read_certs)
+    return _parse_file(path, read_certs)
 
 
 def key_in(path: Path) -> SigningKey:
     """Reads a key without a passphrase."""
-    return _of(path, read_key)
+    return _parse_file(path, read_key)
 
 
-def _of(path: Path, read: Callable[[bytes], Read]) -> Read:
+def _parse_file(path: Path, read: Callable[[bytes], Read]) -> Read:
     pem = read_bytes(path)
     try:
         return read(pem)
@@ -146,7 +146,7 @@ def _remove_draft_folders(folder: Path) -> None:
     for path in folder.iterdir():
         with contextlib.suppress(OSError):  # it may belong to another user, and is harmless
             is_draft = _DRAFT_FOLDER.fullmatch(path.name) and path.is_dir() and not path.is_symlink()
-            if is_draft and all(one.suffix == ".pem" for one in path.iterdir()):
+            if is_draft and all(file.suffix == ".pem" for file in path.iterdir()):
                 shutil.rmtree(path)
 
 
@@ -178,6 +178,7 @@ def _sync(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _writing(path: Path) -> Iterator[None]:
+    """Turns an OSError of the block into an InvalidError that names the path."""
     try:
         yield
     except OSError as error:
@@ -198,7 +199,7 @@ MODES: Final = {CA: 0o644, CA_KEY: 0o600, CERT: 0o644, KEY: 0o600}
 SOON_S: Final = 30 * DAY_S
 """Warn this long before expiry, but only in the last third of the validity period: some last only days."""
 
-_TAKEN: Final = {*MODES, "ca"}
+_RESERVED_NAMES: Final = {*MODES, "ca"}
 """Names reserved for files and for the CA's row in a listing."""
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@a-zA-Z0-9]*[a-zA-Z0-9])?")
 
@@ -260,7 +261,7 @@ class CertificateFolder:
         if os.path.lexists(folder) and not folder.is_dir():
             raise file_fault(folder, "already exists and is not a directory")
         authority = self._authority()
-        files = _of_pair(sign(authority.pair, wanted, now_s, days), authority)
+        files = _files_of_pair(sign(authority.pair, wanted, now_s, days), authority)
         if force and folder.is_dir():
             replace_files(folder, files)
         elif not write_new_folder(folder, files):
@@ -281,7 +282,7 @@ class CertificateFolder:
         pairs = {}
         for name in dict.fromkeys(names or self.names()):
             try:
-                cert, wanted = self._old(name)
+                cert, wanted = self._existing(name)
                 pairs[name] = sign(authority.pair, wanted, now_s, days or days_of(cert))
             except InvalidError as error:
                 faults += error.faults
@@ -291,12 +292,12 @@ class CertificateFolder:
             raise InvalidError(faults)
         remove_draft_folders(self.path)
         for name, pair in pairs.items():
-            replace_files(self.path / name, _of_pair(pair, authority))
+            replace_files(self.path / name, _files_of_pair(pair, authority))
         return [self._listed(name, now_s, self._trusted()) for name in pairs]
 
     def export(self, name: str, path: Path, password: str, now_s: float, *, force: bool = False) -> None:
         """Writes a client certificate and its key as PKCS #12. Raises RefusedError if a server would reject it."""
-        cert, _ = self._old(name)
+        cert, _ = self._existing(name)
         listed = self._listed(name, now_s, self._trusted())
         if listed.state != "valid":
             raise RefusedError(f"the certificate {name} is {listed.state} ({listed.fault}): see `skep certs ls`")
@@ -313,7 +314,7 @@ class CertificateFolder:
         """The sorted certificate names; empty if the directory is missing."""
         try:
             with os.scandir(self.path) as entries:
-                folders = [one.name for one in entries if one.name[:1] != "." and one.is_dir()]
+                folders = [entry.name for entry in entries if not entry.name.startswith(".") and entry.is_dir()]
         except FileNotFoundError:
             return []
         except OSError as error:
@@ -328,6 +329,7 @@ class CertificateFolder:
         return [*found, *(self._listed(name, now_s, trusted) for name in self.names())]
 
     def _authority(self) -> _Authority:
+        """Loads the CA for signing. Raises NotFoundError if there is none, and InvalidError if it is unusable."""
         path = self.path / CA
         if not os.path.lexists(path) and not os.path.lexists(self.path / CA_KEY):
             raise NotFoundError(f"there is no CA in {self.path}: create one with `skep certs ca`, or set --dir")
@@ -353,7 +355,7 @@ class CertificateFolder:
         except InvalidError:
             return []
 
-    def _old(self, name: str) -> tuple[x509.Certificate, Wanted]:
+    def _existing(self, name: str) -> tuple[x509.Certificate, Wanted]:
         """An existing certificate, and the request that renews it."""
         _check_name(name)
         path = self.path / name / CERT
@@ -373,36 +375,39 @@ class CertificateFolder:
             cert = self._ca()
         except InvalidError as error:
             return replace(listed, state="broken", fault=str(error))
-        return _dated(listed, cert, now_s, ca_fault(cert))
+        return _with_validity(listed, cert, now_s, ca_fault(cert))
 
     def _listed(self, name: str, now_s: float, trusted: Sequence[x509.Certificate]) -> Listed:
         folder = self.path / name
         listed = Listed(name, str(folder))
         try:
-            cert, wanted = self._old(name)
+            cert, wanted = self._existing(name)
             listed = replace(
                 listed,
                 use=",".join(use.value for use in wanted.uses),
                 role=role_of(wanted),
                 places=places_of(wanted),
             )
-            whole = belongs(cert, key_in(folder / KEY))
+            key_matches = belongs(cert, key_in(folder / KEY))
         except SkepError as error:
             return replace(listed, state="broken", fault=str(error))
-        fault = "" if whole else f"{folder / KEY} does not match the certificate: renew it"
+        fault = "" if key_matches else f"{folder / KEY} does not match the certificate: renew it"
         if not any(is_signed_by(cert, ca) for ca in trusted):
             fault = fault or f"not signed by {self.path / CA}: renew it"
-        return _dated(listed, cert, now_s, fault)
+        return _with_validity(listed, cert, now_s, fault)
 
 
 def _check_name(name: str) -> None:
     """Raises InvalidError unless the name is valid as a directory name and a common name."""
-    if name in _TAKEN or len(name) > NAME_MAX or not _NAME.fullmatch(name):
+    if name in _RESERVED_NAMES or len(name) > NAME_MAX or not _NAME.fullmatch(name):
         raise InvalidError([name_fault(name)])
 
 
-def _of_pair(pair: Pair, authority: _Authority) -> Mapping[str, tuple[bytes, int]]:
-    """The certificate is written last, because an interrupted renewal is retried from it."""
+def _files_of_pair(pair: Pair, authority: _Authority) -> Mapping[str, tuple[bytes, int]]:
+    """The files of a certificate's directory, in the order of writing.
+
+    The certificate is written last, because an interrupted renewal is retried from it.
+    """
     return _files({CA: authority.trusted, KEY: pair.key_pem, CERT: pair.cert_pem})
 
 
@@ -410,14 +415,25 @@ def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
     return {name: (data, MODES[name]) for name, data in contents.items()}
 
 
-def _dated(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
+def _with_validity(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
+    """Adds the certificate's serial number, dates and state to its row. A `fault` makes it `broken`."""
     begins_s = cert.not_valid_before_utc.timestamp()
     ends_s = cert.not_valid_after_utc.timestamp()
-    state = "broken" if fault else "expired" if ends_s <= now_s else "early" if begins_s > now_s else "valid"
-    soon = "expires soon" if ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3) else ""
-    told = fault or {"expired": f"since {day(ends_s)}", "early": f"valid from {day(begins_s)}"}.get(state, soon)
+    if fault:
+        state = "broken"
+        note = fault
+    elif ends_s <= now_s:
+        state = "expired"
+        note = f"since {day(ends_s)}"
+    elif begins_s > now_s:
+        state = "early"
+        note = f"valid from {day(begins_s)}"
+    else:
+        state = "valid"
+        expires_soon = ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3)
+        note = "expires soon" if expires_soon else ""
     serial = f"{cert.serial_number:x}"
-    return replace(listed, serial=serial, begins_s=begins_s, ends_s=ends_s, state=state, fault=told)
+    return replace(listed, serial=serial, begins_s=begins_s, ends_s=ends_s, state=state, fault=note)
 
 
 def check_for_clients(cluster: str, path: str) -> None:
@@ -444,7 +460,7 @@ def check_for_servers(path: str) -> None:
 
 
 def _excludes(path: str, use: Use) -> bool:
-    """False for an unreadable file."""
+    """Whether the certificate in the file forbids this use. False for an unreadable file."""
     try:
         return not is_for(read_certs(Path(path).read_bytes())[0], use)
     except (OSError, ValueError):

@@ -16,10 +16,13 @@ Value = str | int | float
 
 
 class Setting(NamedTuple):
-    """One setting. `reason` is its help text. `choices`, `least` and `most` limit its values.
+    """One row of the table of settings.
 
-    shown: describes a default that depends on the host. repeated: the flag may be repeated, and the variable holds
-    several words. in_file: its key in the file, if that differs from `name`.
+    reason: its help text.
+    choices, least, most: limit its values. If `most` is 0, it has no range.
+    shown: describes a default that depends on the host.
+    repeated: the flag may be repeated, and the variable holds several words.
+    in_file: its key in the file, if that differs from `name`.
     """
 
     name: str
@@ -338,7 +341,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
 )
 
 SOCKET_PATH_MAX: Final = 107
-"""Bytes of a unix socket's path: sun_path has 108, the last a zero."""
+"""The most bytes in a unix socket's path: sun_path has 108, the last a zero."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,8 +369,11 @@ class NodeEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The settings of `skep serve` (docs/settings.md). An empty `engine` or `node_image` is detected automatically.
-    An empty `web_listen` selects the default address. Any other empty listen address disables that listener."""
+    """The validated settings of `skep serve`. docs/settings.md explains each.
+
+    An empty `engine` or `node_image` is detected automatically. An empty `web_listen` selects the default address. Any
+    other empty listen address disables that listener.
+    """
 
     state_dir: Path
     config: Path
@@ -415,7 +421,7 @@ class Settings:
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""
-        return {endpoint: one.files for one in self.cluster_tls for endpoint in one.endpoints}
+        return {endpoint: cluster.files for cluster in self.cluster_tls for endpoint in cluster.endpoints}
 
 
 # --- docs/settings.md
@@ -619,7 +625,13 @@ def documentation() -> str:
 
 
 def _in_words(row: Setting) -> str:
-    default = row.shown_default if row.shown else f"`{row.default:g}`" if row.type is not str else f"`{row.default}`"
+    """The setting's default, with its range or choices, as a cell of the page's table."""
+    if row.shown:
+        default = row.shown_default
+    elif row.type is str:
+        default = f"`{row.default}`"
+    else:
+        default = f"`{row.default:g}`"
     bounds = f" ({row.least:g} to {row.most:g})" if row.most else ""
     choices = f" ({', '.join(row.choices)})" if row.choices else ""
     return f"{default}{' s' if row.unit == 's' else ''}{bounds}{choices}"

@@ -10,6 +10,7 @@ from skep.model.installed import Installed
 
 CONFIG_FILE: Final = "skep.toml"
 KEY_FILE: Final = "store.key"
+"""The key that encrypts the store."""
 AGE_KEY_FILE: Final = "age.key"
 """The installation's key. Only a server with a source has it."""
 LOGINS_FILE: Final = "config.json"
@@ -23,7 +24,10 @@ def digest_of(files: Mapping[str, bytes]) -> str:
 
 
 def read_installed(table: object, config: Path, faults: list[Fault]) -> Installed | None:
-    """The table has a `name`, an `address`, and the other `files` beside `config`. Errors go to `faults`."""
+    """Read the table, and hash the server's files. Returns None after an error, which goes to `faults`.
+
+    The table has a `name`, an `address`, and the names of the other `files` beside `config`.
+    """
     match table:
         case {"name": str(name), "address": str(address), "files": list(names)} if KEY_FILE in names:
             try:

@@ -1,4 +1,8 @@
-"""Merges flags, environment variables and the settings file into validated Settings."""
+"""Merges flags, environment variables and the settings file into validated Settings. Begin at `load`.
+
+Each raw value travels as a `Given`, which knows its source. Functions append their errors to a list `faults` and go
+on, so that a user sees all errors at once.
+"""
 
 import os
 import re
@@ -40,7 +44,7 @@ from skep.system.folders import default_state_dir
 
 
 class Given(NamedTuple):
-    """A raw value and its source: a flag, a variable or a key in the file."""
+    """A raw value and its source. `place` is the flag, the variable or the key. `file` is set only for a key."""
 
     value: object
     place: str
@@ -53,12 +57,11 @@ class Given(NamedTuple):
 
 def fault_at(given: Mapping[str, Given], name: str, message: str) -> Fault:
     """An error that names the setting's source, or the setting itself if it has its default."""
-    one = given.get(name)
-    return Fault(message, one.place if one else name, one.file if one else "")
+    return given[name].fault(message) if name in given else Fault(message, name, "")
 
 
 def _expanded(path: str) -> Path:
-    """As in a shell, `~name` stays as it is if there is no such user. Path.expanduser would raise."""
+    """Expand a leading `~`. As in a shell, `~name` stays if there is no such user; Path.expanduser would raise."""
     return Path(os.path.expanduser(path))  # noqa: PTH111
 
 
@@ -70,7 +73,7 @@ _FOLDER_FILES: Final = ("ca.pem", "cert.pem", "key.pem")
 _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
 _TLS_KEYS: Final = ("cert_path", *_FILE_KEYS)
 _SWARM_KEYS: Final = ("node_endpoint", "shared_volumes", "clean_images")
-"""These need no endpoints, because a manager group may form the cluster."""
+"""The keys of a cluster that need no endpoints, because a manager group may form the cluster."""
 _KEYS: Final = ("endpoints", *_TLS_KEYS, *_SWARM_KEYS, "doctor")
 _TLS_SCHEMES: Final = ("tcp://", "https://")
 
@@ -98,7 +101,7 @@ class Clusters(NamedTuple):
     faults: tuple[Fault, ...]
 
 
-class _Read(NamedTuple, Generic[T]):
+class _Parsed(NamedTuple, Generic[T]):
     """A parsed value and its source."""
 
     value: T
@@ -110,37 +113,40 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     faults: list[Fault] = []
     tables = _tables(sources.table, faults)
     named = _endpoints_of_tables(tables, faults) | _values_by_name(sources.clusters, "NAME=URL[,URL…]", faults)
-    endpoints = {name: read for name, one in named.items() if (read := _checked(name, one, faults)) is not None}
+    endpoints = {}
+    for name, text in named.items():
+        if (urls := _parse_endpoints(name, text, faults)) is not None:
+            endpoints[name] = urls
     folders = _values_by_name(sources.tls, "NAME=DIRECTORY", faults)
-    files = _files_of_tables(tables, faults) | {
-        name: _Read(_in_folder(_expanded(one.value).absolute(), one.given, faults), one.given)
-        for name, one in folders.items()
-    }
-    clusters = tuple(StaticCluster(name, one.value) for name, one in endpoints.items())
+    files = _files_of_tables(tables, faults)
+    for name, folder in folders.items():
+        files[name] = _Parsed(_tls_files_in(_expanded(folder.value).absolute(), folder.given, faults), folder.given)
+    clusters = tuple(StaticCluster(name, parsed.value) for name, parsed in endpoints.items())
     templates = _node_templates(tables, sources.node_endpoints, faults)
-    tls = tuple(_tls(files, named, endpoints, templates, faults))
+    tls = tuple(_cluster_tls(files, named, endpoints, templates, faults))
     faults += _tls_conflicts(tls, files)
     shared = _switched_on("shared_volumes", tables, sources.shared_volumes, faults)
     cleaned = _switched_on("clean_images", tables, sources.clean_images, faults)
-    node_endpoints = tuple(NodeEndpoint(*one) for one in templates.items())
+    node_endpoints = tuple(NodeEndpoint(name, template) for name, template in templates.items())
     return Clusters(clusters, tls, node_endpoints, shared, cleaned, _doctor_schedules(tables, faults), tuple(faults))
 
 
-def _doctor_schedules(tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]) -> dict[str, str]:
+def _doctor_schedules(tables: Mapping[str, _Parsed[Mapping[str, object]]], faults: list[Fault]) -> dict[str, str]:
     """The `doctor` of each cluster. It has no flag or variable, whose words could not hold a schedule's spaces."""
     found = {}
     for name, table in tables.items():
         given = Given(table.value.get("doctor"), f"{table.given.place}.doctor", table.given.file)
         if isinstance(given.value, str):
             found[name] = given.value
-            faults += [given.fault(message)] if (message := schedule_fault(given.value)) else []
+            if message := schedule_fault(given.value):
+                faults.append(given.fault(message))
         elif given.value is not None:
             faults.append(given.fault('must be a schedule in quotes, such as "@hourly"'))
     return found
 
 
 def _switched_on(
-    key: str, tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
+    key: str, tables: Mapping[str, _Parsed[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
 ) -> tuple[str, ...]:
     """The clusters in which this key is true."""
     found: dict[str, bool] = {}
@@ -149,37 +155,37 @@ def _switched_on(
         found[name] = given.value is True
         if not isinstance(given.value, bool):
             faults.append(given.fault("must be true or false, without quotes"))
-    for name, one in _values_by_name(words, "NAME=true|false", faults).items():
-        found[name] = one.value == "true"
-        if one.value not in ("true", "false"):
-            faults.append(one.given.fault(f"{name}: must be true or false"))
-    return tuple(name for name, is_shared in found.items() if is_shared)
+    for name, word in _values_by_name(words, "NAME=true|false", faults).items():
+        found[name] = word.value == "true"
+        if word.value not in ("true", "false"):
+            faults.append(word.given.fault(f"{name}: must be true or false"))
+    return tuple(name for name, is_on in found.items() if is_on)
 
 
 def _node_templates(
-    tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
+    tables: Mapping[str, _Parsed[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
 ) -> dict[str, str]:
     """The `node_endpoint` of each cluster. The cluster need not be in the settings: a manager group may form it."""
-    found: dict[str, _Read[str]] = {}
+    found: dict[str, _Parsed[str]] = {}
     for name, table in tables.items():
         given = Given(table.value.get("node_endpoint"), f"{table.given.place}.node_endpoint", table.given.file)
         if isinstance(given.value, str):
-            found[name] = _Read(given.value, given)
+            found[name] = _Parsed(given.value, given)
         elif given.value is not None:
             faults.append(given.fault('must be text in quotes, such as "ssh://root@{address}"'))
     found |= _values_by_name(words, "NAME=TEMPLATE", faults)
-    for name, one in found.items():
-        if fault := node_template_fault(one.value):
-            faults.append(one.given.fault(f"{name}: {without_password(one.value)!r}: {fault}"))
-    return {name: one.value for name, one in found.items()}
+    for name, template in found.items():
+        if fault := node_template_fault(template.value):
+            faults.append(template.given.fault(f"{name}: {without_password(template.value)!r}: {fault}"))
+    return {name: template.value for name, template in found.items()}
 
 
 # --- Clusters from flags and variables
 
 
-def _values_by_name(words: Sequence[Given], form: str, faults: list[Fault]) -> dict[str, _Read[str]]:
+def _values_by_name(words: Sequence[Given], form: str, faults: list[Fault]) -> dict[str, _Parsed[str]]:
     """Parse NAME=VALUE words. A duplicate within one source is an error. A later source overrides."""
-    found: dict[str, _Read[str]] = {}
+    found: dict[str, _Parsed[str]] = {}
     for given in words:
         name, _, rest = str(given.value).partition("=")
         if not name or not rest:
@@ -187,37 +193,38 @@ def _values_by_name(words: Sequence[Given], form: str, faults: list[Fault]) -> d
         elif name in found and found[name].given.place == given.place:
             faults.append(given.fault(f"names {name} twice"))
         else:
-            found[name] = _Read(rest, given)
+            found[name] = _Parsed(rest, given)
     return found
 
 
-def _checked(name: str, one: _Read[str], faults: list[Fault]) -> _Read[tuple[str, ...]] | None:
-    """The endpoints, or None if the name or any endpoint is invalid."""
-    endpoints = tuple(one.value.split(","))
+def _parse_endpoints(name: str, text: _Parsed[str], faults: list[Fault]) -> _Parsed[tuple[str, ...]] | None:
+    """Split a cluster's endpoints at the commas. Returns None if the name or any endpoint is invalid."""
+    endpoints = tuple(text.value.split(","))
     shown = tuple(map(without_password, endpoints))
     faulty = [(at, fault) for at, word in enumerate(endpoints) if (fault := endpoint_fault(word))]
-    wrong = [one.given.fault(f"{name}: {shown[at]!r}: {fault}") for at, fault in faulty]
-    wrong += [one.given.fault(f"{name}: {shown[first]} is listed twice") for _, first in duplicates(endpoints)]
+    wrong = [text.given.fault(f"{name}: {shown[at]!r}: {fault}") for at, fault in faulty]
+    wrong += [text.given.fault(f"{name}: {shown[first]} is listed twice") for _, first in duplicates(endpoints)]
     if message := name_fault(name):
-        wrong.append(one.given.fault(f"the name {name!r} {message}"))
+        wrong.append(text.given.fault(f"the name {name!r} {message}"))
     faults += wrong
-    return None if wrong else _Read(endpoints, one.given)
+    return None if wrong else _Parsed(endpoints, text.given)
 
 
 # --- Clusters from the file
 
 
-def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Read[Mapping[str, object]]]:
+def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Parsed[Mapping[str, object]]]:
+    """The tables `[clusters.NAME]`, by name."""
     if table is None:
         return {}
     if not isinstance(table.value, dict):
         faults.append(table.fault("must be tables: [clusters.NAME]"))
         return {}
-    found: dict[str, _Read[Mapping[str, object]]] = {}
+    found: dict[str, _Parsed[Mapping[str, object]]] = {}
     for name, body in table.value.items():
         given = Given(body, f"{table.place}.{name}", table.file)
         if isinstance(body, dict):
-            found[name] = _Read(body, given)
+            found[name] = _Parsed(body, given)
             faults += [_unknown_cluster_key(key, given) for key in body if key not in _KEYS]
         else:
             faults.append(given.fault("must be a table with endpoints"))
@@ -234,52 +241,56 @@ def _unknown_cluster_key(key: str, given: Given) -> Fault:
 
 
 def _endpoints_of_tables(
-    tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]
-) -> dict[str, _Read[str]]:
+    tables: Mapping[str, _Parsed[Mapping[str, object]]], faults: list[Fault]
+) -> dict[str, _Parsed[str]]:
     """Join each table's endpoints with commas, as in the flag. Engine URLs contain no commas."""
     found = {}
-    for name, one in tables.items():
-        endpoints = one.value.get("endpoints")
-        given = Given(endpoints, f"{one.given.place}.endpoints", one.given.file)
+    for name, table in tables.items():
+        endpoints = table.value.get("endpoints")
+        given = Given(endpoints, f"{table.given.place}.endpoints", table.given.file)
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
-            found[name] = _Read(",".join(endpoints), given)
-        elif endpoints is not None or one.value.keys() <= {*_KEYS}.difference((*_SWARM_KEYS, "doctor")):
+            found[name] = _Parsed(",".join(endpoints), given)
+        # A table with any other key either needs no endpoints, or has an error of its own.
+        elif endpoints is not None or table.value.keys() <= {"endpoints", *_TLS_KEYS}:
             faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 
 
 def _files_of_tables(
-    tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]
-) -> dict[str, _Read[TlsFiles]]:
+    tables: Mapping[str, _Parsed[Mapping[str, object]]], faults: list[Fault]
+) -> dict[str, _Parsed[TlsFiles]]:
+    """The TLS files of each cluster whose table names any."""
     return {
-        name: _Read(_of_table(one, faults), one.given)
-        for name, one in tables.items()
-        if any(key in one.value for key in _TLS_KEYS)
+        name: _Parsed(_tls_files_of_table(table, faults), table.given)
+        for name, table in tables.items()
+        if any(key in table.value for key in _TLS_KEYS)
     }
 
 
-def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles:
-    folder = Path(one.given.file).parent
+def _tls_files_of_table(table: _Parsed[Mapping[str, object]], faults: list[Fault]) -> TlsFiles:
+    """The TLS files of one table: either from the folder `cert_path`, or named one by one."""
+    folder = Path(table.given.file).parent
     paths = {}
     for key in _TLS_KEYS:
-        if key in one.value:
-            value = one.value[key]
-            given = Given(value, f"{one.given.place}.{key}", one.given.file)
+        if key in table.value:
+            value = table.value[key]
+            given = Given(value, f"{table.given.place}.{key}", table.given.file)
             if isinstance(value, str) and value:
                 paths[key] = (folder / _expanded(value), given)
             else:
                 faults.append(given.fault("must be a path in quotes"))
     if "cert_path" not in paths:
-        return _explicit(paths, one.given, faults)
+        return _named_tls_files(paths, table.given, faults)
     path, given = paths.pop("cert_path")
     faults += [other.fault("cannot be combined with cert_path") for _, other in paths.values()]
-    return _in_folder(path, given, faults)
+    return _tls_files_in(path, given, faults)
 
 
 # --- TLS files of clusters
 
 
-def _explicit(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[Fault]) -> TlsFiles:
+def _named_tls_files(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[Fault]) -> TlsFiles:
+    """The files of `tlscacert`, `tlscert` and `tlskey`. `at` is their table."""
     faults += [given.fault(f"there is no file {path}") for path, given in paths.values() if not _is_file(path)]
     ca, cert, key = (str(paths[name][0]) if name in paths else "" for name in _FILE_KEYS)
     if bool(cert) != bool(key):
@@ -287,7 +298,7 @@ def _explicit(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[F
     return TlsFiles(ca, cert, key)
 
 
-def _in_folder(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
+def _tls_files_in(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
     """The TLS files that exist in the folder, as with DOCKER_CERT_PATH."""
     there = [name for name in _FOLDER_FILES if _is_file(folder / name)]
     if not there:
@@ -299,42 +310,41 @@ def _in_folder(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
 
 
 def _is_file(path: Path) -> bool:
-    """Also false if permission is denied."""
+    """Like Path.is_file, but also false if permission is denied."""
     try:
         return path.is_file()
     except OSError:
         return False
 
 
-def _tls(
-    files: Mapping[str, _Read[TlsFiles]],
+def _cluster_tls(
+    files: Mapping[str, _Parsed[TlsFiles]],
     named: Mapping[str, object],
-    endpoints: Mapping[str, _Read[tuple[str, ...]]],
+    endpoints: Mapping[str, _Parsed[tuple[str, ...]]],
     templates: Mapping[str, str],
     faults: list[Fault],
 ) -> Iterator[ClusterTls]:
     """Pair TLS files with their endpoints. Skips clusters with invalid endpoints, which are already reported."""
-    for name, one in files.items():
+    for name, parsed in files.items():
         if name not in named and name not in templates:
-            faults.append(one.given.fault(f"there is no cluster {name}"))
+            faults.append(parsed.given.fault(f"there is no cluster {name}"))
         elif name in endpoints or name not in named:
             urls = endpoints[name].value if name in endpoints else ()
-            spoken = tuple(url for url in urls if url.startswith(_TLS_SCHEMES))
-            if not spoken and not templates.get(name, "").startswith(_TLS_SCHEMES):
-                faults.append(one.given.fault(f"{name} has TLS files but no tcp:// or https:// endpoint"))
-            yield ClusterTls(name, one.value, spoken)
+            tls_urls = tuple(url for url in urls if url.startswith(_TLS_SCHEMES))
+            if not tls_urls and not templates.get(name, "").startswith(_TLS_SCHEMES):
+                faults.append(parsed.given.fault(f"{name} has TLS files but no tcp:// or https:// endpoint"))
+            yield ClusterTls(name, parsed.value, tls_urls)
 
 
-def _tls_conflicts(tls: Sequence[ClusterTls], files: Mapping[str, _Read[TlsFiles]]) -> Iterator[Fault]:
-    """Clusters that share an endpoint must use the same TLS files."""
+def _tls_conflicts(tls: Sequence[ClusterTls], files: Mapping[str, _Parsed[TlsFiles]]) -> Iterator[Fault]:
+    """Errors for clusters that share an endpoint, but not their TLS files."""
     first: dict[str, ClusterTls] = {}
-    for one in tls:
-        for endpoint in one.endpoints:
-            other = first.setdefault(endpoint, one)
-            if other.files != one.files:
-                yield files[one.cluster].given.fault(
-                    f"{endpoint} has different TLS files in the cluster {other.cluster}"
-                )
+    for own in tls:
+        for endpoint in own.endpoints:
+            other = first.setdefault(endpoint, own)
+            if other.files != own.files:
+                message = f"{endpoint} has different TLS files in the cluster {other.cluster}"
+                yield files[own.cluster].given.fault(message)
 
 
 # --- API listeners
@@ -343,11 +353,12 @@ TLS_FILES: Final = ("tls_cert", "tls_key", "tls_client_ca")
 
 
 def tls_paths(given: Mapping[str, Given]) -> dict[str, str]:
-    """Absolute paths, empty if unset. Paths in the settings file are relative to its folder."""
+    """The absolute paths of the API's TLS files, empty if unset. Paths in the settings file start at its folder."""
     return {name: _absolute(given.get(name)) for name in TLS_FILES}
 
 
 def _absolute(given: Given | None) -> str:
+    """The absolute path, or "" if it is unset. A relative path in the settings file starts at that file's folder."""
     if given is None or not isinstance(given.value, str) or not given.value:
         return ""
     return str((Path(given.file).parent / _expanded(given.value)).absolute())
@@ -355,11 +366,11 @@ def _absolute(given: Given | None) -> str:
 
 def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) -> Iterator[Fault]:
     """Errors for invalid listen addresses, and for missing or unused TLS settings."""
-    ways: tuple[tuple[str, Callable[[str], tuple[str, int]]], ...] = (
+    listeners: tuple[tuple[str, Callable[[str], tuple[str, int]]], ...] = (
         ("insecure_http", loopback_address),
         ("tls_listen", listen_address),
     )
-    for name, address_of in ways:
+    for name, address_of in listeners:
         if values[name] and (message := address_fault(str(values[name]), address_of)):
             yield fault_at(given, name, message)
     if values["web_listen"] not in ("", "off"):
@@ -404,11 +415,9 @@ def store_values(
         faults.append(fault_at(given, "store", str(error)))
     table = given.get("installation")
     installed = read_installed(table.value, Path(table.file), faults) if table else None
-    if (
-        not clusters.faults
-        and (installed or not table)
-        and (message := swarm_fault(store, clusters.clusters, installed))
-    ):
+    # After an error in the clusters or in [installation], the store's cluster may only seem to be missing.
+    are_clusters_known = not clusters.faults and (installed or not table)
+    if are_clusters_known and (message := swarm_fault(store, clusters.clusters, installed)):
         faults.append(fault_at(given, "store", message))
     if message := address_fault(str(values["peer_listen"]), listen_address):
         faults.append(fault_at(given, "peer_listen", message))
@@ -420,7 +429,7 @@ def store_values(
     if not str(values["server_name"]).isascii() or not str(values["server_name"]).isprintable():
         faults.append(fault_at(given, "server_name", "may contain only printable ASCII characters"))
     if folder := _absolute(given.get("store_tls")):
-        _in_folder(Path(folder), given["store_tls"], faults)
+        _tls_files_in(Path(folder), given["store_tls"], faults)  # only for its faults
     return {
         "installation": installed,
         "store": store,
@@ -431,7 +440,7 @@ def store_values(
 
 
 def _server_name(peer_listen: str) -> str:
-    """Servers on one host differ in their port."""
+    """The default name of a server: the host's name, and a non-default port, in which servers on one host differ."""
     port = peer_listen.rpartition(":")[2]
     return os.uname().nodename + ("" if port == str(PEER_PORT) else f":{port}")
 
@@ -463,23 +472,22 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     and its source.
     """
     user = os.getuid() if uid is None else uid
-    outer = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
-    state_dir = _path(outer.get("state_dir")) or default_state_dir(env, user)
-    config = _path(outer.get("config")) or state_dir / "skep.toml"
-    document, faults = read_document(config, named="config" in outer)
-    given = _from_file(document, config, faults) | outer
+    overrides = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
+    state_dir = _path(overrides.get("state_dir")) or default_state_dir(env, user)
+    config = _path(overrides.get("config")) or state_dir / "skep.toml"
+    document, faults = read_document(config, named="config" in overrides)
+    given = _from_file(document, config, faults) | overrides
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     settings = _settings(given, words, state_dir, config, faults, Path.read_bytes)
-    source = (
-        with_key(settings.source, document["installation"], config)
-        if settings.source and settings.installation
-        else None
-    )
+    source = None
+    if settings.source and settings.installation:
+        source = with_key(settings.source, document["installation"], config)
     if settings.source and not source:
         faults.append(given["source"].fault("is only for the folder of an installation: see `skep init`"))
     if faults:
         raise InvalidError(faults)
-    return replace(settings, source=source, call_limit=settings.call_limit or 2 * (cores or os.cpu_count() or 1))
+    core_count = cores or os.cpu_count() or 1
+    return replace(settings, source=source, call_limit=settings.call_limit or 2 * core_count)
 
 
 def check_document(document: Mapping[str, object], config: Path, read: ReadFile) -> list[Fault]:
@@ -497,13 +505,22 @@ def _settings(
     faults: list[Fault],
     read: ReadFile,
 ) -> Settings:
-    """The result is usable only if `faults` stays empty."""
+    """Validate all values, and build the Settings. The result is usable only if `faults` stays empty.
+
+    `given` has the single values and the file's tables, and `words` the values of the repeatable settings.
+    """
     values = {row.name: _value(row, given.get(row.name), faults) for row in _SINGLE}
     socket = _path(given.get("socket")) or state_dir / "skep.sock"
     faults += _other_faults(given, state_dir, socket, values)
-    clusters = read_clusters(
-        ClusterSources(given.get("clusters"), *(words[name] for name in ("clusters", "cluster_tls", *_SWARM_KEYS)))
+    sources = ClusterSources(
+        table=given.get("clusters"),
+        clusters=words["clusters"],
+        tls=words["cluster_tls"],
+        node_endpoints=words["node_endpoint"],
+        shared_volumes=words["shared_volumes"],
+        clean_images=words["clean_images"],
     )
+    clusters = read_clusters(sources)
     faults += clusters.faults
     if clusters.clean_images and not values["disk_check_s"]:
         faults.append(given["disk_check_s"].fault("must not be 0, because clean_images needs the measurements"))
@@ -511,28 +528,46 @@ def _settings(
     tables = {name: given[name].value if name in given else {} for name in ("notify", "repositories")}
     notify = read_receivers(tables["notify"], config, values["events_kept"], faults, read)
     repositories = read_repositories(tables["repositories"], config, faults)
-    made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
-    made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
-    made |= {"doctor": clusters.doctor, "clean_images": clusters.clean_images}
-    made["source"] = read_source(given["source"].value if "source" in given else None, config, faults, read)
-    return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
+    fields: dict[str, Any] = {
+        **values,  # the parsed values below replace some of these
+        **tls_paths(given),
+        **store,
+        "state_dir": state_dir,
+        "config": config,
+        "socket": socket,
+        "clusters": clusters.clusters,
+        "cluster_tls": clusters.tls,
+        "node_endpoint": clusters.node_endpoints,
+        "shared_volumes": clusters.shared_volumes,
+        "clean_images": clusters.clean_images,
+        "doctor": clusters.doctor,
+        "notify": notify,
+        "repositories": repositories,
+        "source": read_source(given["source"].value if "source" in given else None, config, faults, read),
+    }
+    return Settings(**fields)
 
 
 def _words(row: Setting, flags: Flags, env: Mapping[str, str]) -> list[Given]:
     """All values of a repeatable setting, lowest precedence first."""
     flagged = flags.get(row.name, ())
+    if isinstance(flagged, str):
+        flagged = [flagged]
     return [
         *(Given(word, row.env) for word in env.get(row.env, "").split()),
-        *(Given(word, row.flag) for word in ([flagged] if isinstance(flagged, str) else flagged)),
+        *(Given(word, row.flag) for word in flagged),
     ]
 
 
 def _path(given: Given | None) -> Path | None:
-    return _expanded(given.value).absolute() if given and isinstance(given.value, str) and given.value else None
+    """The absolute path, or None if it is unset. A relative path starts at the working directory."""
+    if given is None or not isinstance(given.value, str) or not given.value:
+        return None
+    return _expanded(given.value).absolute()
 
 
 def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
-    """Unknown SKEP_ variables are ignored: other tools may use them."""
+    """The single values that variables set. Unknown SKEP_ variables are ignored: other tools may use them."""
     return {row.name: Given(env[row.env], row.env) for row in _SINGLE if env.get(row.env)}
 
 
@@ -551,12 +586,14 @@ def read_document(config: Path, *, named: bool) -> tuple[dict[str, Any], list[Fa
 
 
 def _from_file(document: Mapping[str, object], config: Path, faults: list[Fault]) -> dict[str, Given]:
+    """The values and tables of the file's top level. Each other key becomes a fault."""
     allowed = ({row.name for row in _SINGLE} | _TABLES) - _NOT_IN_FILE
     faults += [_unknown(name, allowed, config) for name in document if name not in allowed]
     return {name: Given(document[name], name, str(config)) for name in document if name in allowed}
 
 
 def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
+    """The error for a key that the file's top level must not have."""
     if name in _NOT_IN_FILE:
         return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
     if name == "registries":
@@ -582,7 +619,10 @@ def _value(row: Setting, given: Given | None, faults: list[Fault]) -> Value:
 
 
 def _typed(row: Setting, given: Given) -> Value:
-    """Text from flags and variables is converted; in the file, the type has to be right."""
+    """Convert a value to its setting's type, or raise ValueError.
+
+    Text from flags and variables is converted. In the file, the type has to be right.
+    """
     words = {str: "text in quotes", int: "a whole number", float: "a number"}[row.type]
     if given.file:
         accepted = (int, float) if row.type is float else (row.type,)
@@ -601,14 +641,15 @@ def _out_of_bounds(row: Setting, value: Value) -> str:
     if row.choices and value not in row.choices:
         return f'must be one of {", ".join(row.choices)}, not "{value}"'
     if row.most and not (isinstance(value, int | float) and row.least <= value <= row.most):
-        return f"must be from {row.least:g} to {row.most:g}{row.unit and ' '}{row.unit}"
+        unit = f" {row.unit}" if row.unit else ""
+        return f"must be from {row.least:g} to {row.most:g}{unit}"
     return ""
 
 
 def _other_faults(
     given: Mapping[str, Given], state_dir: Path, socket: Path, values: Mapping[str, Value]
 ) -> list[Fault]:
-    """Checks that the table's limits cannot express."""
+    """The errors that the table's limits cannot express: in paths, the controller's name and the listeners."""
     faults: list[Fault] = []
     state = len(os.fsencode(state_dir)) + len(_MACHINE_SOCKET)
     if state > SOCKET_PATH_MAX:

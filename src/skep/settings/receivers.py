@@ -18,7 +18,10 @@ _ADDRESSES: Final = ("url", "url_file", "heartbeat", "heartbeat_file")
 _KEYS: Final = (*_ADDRESSES, "secret", "secret_file", "on", *_TIMINGS)
 
 _WITH_PASSWORD: Final = re.compile(r"(?:mailto|ntfy|json|xml|form|http)s?://", re.IGNORECASE)
-"""These URLs have the usual form. Other services put tokens with colons in the place of the login or the host."""
+"""Matches the schemes whose URLs have the usual form, with USER:PASSWORD@HOST.
+
+Other services put tokens with colons in the place of the login or the host.
+"""
 
 TIMING_MAX_S: Final = 7 * 86_400
 KEY_BYTES_MIN: Final = 16
@@ -41,11 +44,14 @@ def read_receivers(
         if not events_kept and {Topic.DEPLOYS, Topic.JOBS}.intersection(receiver.on):
             table.fault("on", "deploys and jobs are read from the events, so events_kept must not be 0")
         faults += table.faults
-        receivers += [] if table.faults else [receiver]
+        if not table.faults:
+            receivers.append(receiver)
     return tuple(receivers)
 
 
 class _Table:
+    """Parses one table `[notify.NAME]`, and collects its `faults`."""
+
     def __init__(self, name: str, values: Mapping[str, object], file: Path, read: ReadFile) -> None:
         self._name = name
         self._values = values
@@ -57,6 +63,7 @@ class _Table:
         self.faults.append(Fault(message, ".".join(filter(None, ("notify", self._name, key))), str(self._file)))
 
     def receiver(self) -> Receiver:
+        """Parse the table. The result is usable only if `faults` stays empty."""
         if message := name_fault(self._name):
             self.fault("", f"the name {message}")
         for key in self._values:
@@ -67,8 +74,9 @@ class _Table:
             self.fault("", "needs exactly one of url, url_file, heartbeat and heartbeat_file")
         url, kind = self._address(addresses[0]) if addresses else ("", ReceiverKind.WEBHOOK)
         if kind is ReceiverKind.HEARTBEAT:
-            for key in (key for key in self._values if key in _KEYS and key not in _ADDRESSES):
-                self.fault(key, "does not apply to a heartbeat")
+            for key in self._values:
+                if key in _KEYS and key not in _ADDRESSES:
+                    self.fault(key, "does not apply to a heartbeat")
             return Receiver(self._name, kind, url, on=())
         return Receiver(self._name, kind, url, self._key(kind), **self._topics(), **self._timings())
 
@@ -91,12 +99,17 @@ class _Table:
         return text
 
     def _address(self, key: str) -> tuple[str, ReceiverKind]:
+        """The URL under this key, and the kind of receiver that it stands for."""
         url = self._text(key)
         is_http = url.lower().startswith(("http://", "https://"))
         is_heartbeat = key.startswith("heartbeat")
+        # Matches USER: and then no port, but a /, ? or # before an @.
+        has_unescaped_password = _WITH_PASSWORD.match(url) and re.match(
+            r"\w+://[^/?#:\[]*:(?!\d*[/?#])[^/?#@]*[/?#].*@", url
+        )
         if url and not (url.isprintable() and re.fullmatch(r"[a-zA-Z0-9]{2,32}://\S*", url)):
             self.fault(key, "must be one URL without spaces, such as https://example.org/hook")
-        elif _WITH_PASSWORD.match(url) and re.match(r"\w+://[^/?#:\[]*:(?!\d*[/?#])[^/?#@]*[/?#].*@", url):
+        elif has_unescaped_password:
             self.fault(key, "its password must have %2F in the place of /, %3F for ? and %23 for #")
         elif url and (is_http or is_heartbeat) and not (is_http and _has_host(url)):
             self.fault(key, "must be an http:// or https:// URL with a valid host and port")
@@ -106,7 +119,10 @@ class _Table:
         return url, ReceiverKind.WEBHOOK if is_http or self.faults else ReceiverKind.APPRISE
 
     def _key(self, kind: ReceiverKind) -> bytes:
-        """Standard Webhooks writes a key as `whsec_` and Base64. Any other text is the key itself."""
+        """The key that signs a webhook's messages, or b"" without one.
+
+        Standard Webhooks writes a key as `whsec_` and Base64. Any other text is the key itself.
+        """
         given = [key for key in ("secret", "secret_file") if key in self._values]
         if len(given) > 1:
             self.fault("secret", "cannot be combined with secret_file")
@@ -114,7 +130,11 @@ class _Table:
             self.fault(given[0], "only http:// and https:// webhooks are signed")
         text = self._text(given[0]) if given else ""
         try:
-            key = base64.b64decode(text[6:], validate=True) if text.startswith("whsec_") else text.encode()
+            key = (
+                base64.b64decode(text.removeprefix("whsec_"), validate=True)
+                if text.startswith("whsec_")
+                else text.encode()
+            )
         except ValueError:
             self.fault(given[0], "must be Base64 after whsec_")
             return b""
@@ -123,6 +143,7 @@ class _Table:
         return key
 
     def _topics(self) -> dict[str, Any]:
+        """The argument `on` for `Receiver`. Empty if the default applies."""
         on = self._values.get("on")
         if on is None:
             return {}
@@ -134,6 +155,7 @@ class _Table:
         return {"on": tuple(topic for topic in Topic if topic in on)}
 
     def _timings(self) -> dict[str, Any]:
+        """The timings that the table sets, as arguments for `Receiver`."""
         found = {}
         for key in (key for key in _TIMINGS if key in self._values):
             value = self._values[key]
@@ -145,11 +167,16 @@ class _Table:
 
 
 def _with_escaped_login(url: str) -> str:
-    """A login ends at the last @ before the path. Apprise would end it at the first, and take the rest for the host."""
+    """Escape each @ inside the URL's login, and each colon inside a usual password.
+
+    A login ends at the last @ before the path. Apprise would end it at the first, and take the rest for the host.
+    """
     if not (parts := re.fullmatch(r"(\w+://[^/?#:]*:)([^/?#]*)(@.*)", url)):
         return url
-    password = parts[2].replace(":", "%3A") if _WITH_PASSWORD.match(url) else parts[2]
-    return (parts[1] + password).replace("@", "%40") + parts[3]
+    scheme_and_user, password, rest = parts.groups()
+    if _WITH_PASSWORD.match(url):
+        password = password.replace(":", "%3A")
+    return f"{scheme_and_user}{password}".replace("@", "%40") + rest
 
 
 def _has_host(url: str) -> bool:

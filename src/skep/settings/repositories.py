@@ -36,8 +36,11 @@ def read_repositories(tables: object, file: Path, faults: list[Fault]) -> dict[s
 
 
 def _fields(table: Mapping[str, Any]) -> dict[str, Any]:
+    """The table's known keys as arguments for `Repository`. `check = "never"` becomes an empty schedule."""
     fields = {"url": "", **{key: value for key, value in table.items() if key in _KEYS}}
-    return fields | {"check": ""} if fields.get("check") == "never" else fields
+    if fields.get("check") == "never":
+        fields["check"] = ""
+    return fields
 
 
 def _is_text(value: object) -> bool:
@@ -45,30 +48,40 @@ def _is_text(value: object) -> bool:
 
 
 def _form_faults(name: str, table: Mapping[str, object]) -> Iterator[tuple[str, str]]:
-    """The key and the message of each fault."""
+    """The key and the message of each fault in the table's name, keys and types."""
     if message := name_fault(name):
         yield "", f"the name {message}"
     for key, value in table.items():
         if key not in _KEYS:
             yield key, f"unknown setting{did_you_mean(key, _KEYS) or '; valid settings: ' + ', '.join(_KEYS)}"
         elif key == "check_percent":
-            yield from [] if type(value) is int and value in range(101) else [(key, "must be from 0 to 100")]
-        elif key not in _TABLES:
-            yield from [] if _is_text(value) else [(key, "must be one line of text in quotes")]
-        elif not isinstance(value, dict):
-            yield key, 'must be a table, such as {NAME = "value"}'
-        elif not all(map(_VARIABLE.fullmatch, value)):
-            yield key, "a key is no variable's name: use letters, digits and _"
-        else:
-            wrong = (variable for variable, one in value.items() if not _is_text(one))
-            yield from ((f"{key}.{variable}", "must be one line of text in quotes") for variable in wrong)
+            if type(value) is not int or value not in range(101):
+                yield key, "must be from 0 to 100"
+        elif key in _TABLES:
+            yield from _variable_faults(key, value)
+        elif not _is_text(value):
+            yield key, "must be one line of text in quotes"
+
+
+def _variable_faults(key: str, variables: object) -> Iterator[tuple[str, str]]:
+    """The faults in the form of `secrets`, `files` or `env`, which map the names of variables to texts."""
+    if not isinstance(variables, dict):
+        yield key, 'must be a table, such as {NAME = "value"}'
+    elif not all(map(_VARIABLE.fullmatch, variables)):
+        yield key, "a key is no variable's name: use letters, digits and _"
+    else:
+        for variable, value in variables.items():
+            if not _is_text(value):
+                yield f"{key}.{variable}", "must be one line of text in quotes"
 
 
 def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
+    """The key and the message of each fault in the values of a well-formed table."""
     url = repository.url
     env = repository.env
-    if url and not (repository.folder or url.startswith(tuple(f"{backend}:" for backend in _BACKENDS))):
-        yield "url", f"must be an absolute path, or start with one of {', '.join(f'{one}:' for one in _BACKENDS)}"
+    prefixes = tuple(f"{backend}:" for backend in _BACKENDS)
+    if url and not (repository.folder or url.startswith(prefixes)):
+        yield "url", f"must be an absolute path, or start with one of {', '.join(prefixes)}"
     if _LOGIN.search(url):
         advice = "Put the login into `secrets` or `files`, as RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD"
         yield "url", f"must not hold a password, because `docker inspect` shows it. {advice}"
@@ -77,7 +90,8 @@ def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
     if not (repository.secrets or repository.files):
         yield "", 'needs `secrets` for a Swarm, or `files` for a plain Engine: {RESTIC_PASSWORD_FILE = "…"}'
     for key, given in (("secrets", repository.secrets), ("files", repository.files)):
-        yield from ((key, message) for message in (_credential_faults(url, given, env) if given else ()))
+        if given:
+            yield from ((key, message) for message in _credential_faults(url, given, env))
     for key, given in zip(_TABLES, (repository.secrets, repository.files, env), strict=True):
         yield from ((f"{key}.{name}", "is set by skep") for name in given if _RESERVED.fullmatch(name))
     for name in (name for name, path in repository.files.items() if not path.startswith("/")):
@@ -87,9 +101,13 @@ def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
 
 
 def _credential_faults(url: str, given: Mapping[str, str], env: Mapping[str, str]) -> Iterator[str]:
+    """The faults of `secrets` or `files`. Each must be enough on its own to open the repository."""
     if sum(name in given for name in PASSWORD_VARIABLES) != 1:
         yield "needs the repository's password once, as RESTIC_PASSWORD_FILE"
-    if bool(url) + sum(name in given for name in ADDRESS_VARIABLES) != 1:
+    addresses = sum(name in given for name in ADDRESS_VARIABLES)
+    if url:
+        addresses += 1
+    if addresses != 1:
         yield "needs the repository's address once: as `url`, or here as RESTIC_REPOSITORY_FILE"
     if url.startswith("sftp:") and not {SSH_KEY, SSH_KNOWN_HOSTS} <= given.keys():
         yield f"needs {SSH_KEY} and {SSH_KNOWN_HOSTS} for sftp"

@@ -33,7 +33,10 @@ _SCAN: Final = "`ssh-keyscan HOST` prints them; compare them with those that the
 
 @dataclass(frozen=True, slots=True)
 class SourceSettings:
-    """Only a server's settings have the ID of the `installation`, and its `age_key`."""
+    """The git repository from which an installation deploys, and the options for following it.
+
+    Only a server's settings have the ID of the `installation`, and its `age_key`, which decrypts the secrets.
+    """
 
     options: SourceOptions
     remote: Remote
@@ -42,11 +45,17 @@ class SourceSettings:
 
 
 def read_source(table: object, config: Path, faults: list[Fault], read: ReadFile) -> SourceSettings | None:
-    """None without a table, and after errors, which go to `faults`."""
-    if not isinstance(table, dict):
-        faults += [] if table is None else [Fault("must be one table: [source]", "source", str(config))]
+    """Parse the table, and read the files that it names.
+
+    Returns None without a table, and after errors, which go to `faults`.
+    """
+    if table is None:
         return None
-    found = {key: why for key, value in table.items() if (why := _value_fault(key, value))} | dict(_login_faults(table))
+    if not isinstance(table, dict):
+        faults.append(Fault("must be one table: [source]", "source", str(config)))
+        return None
+    found = {key: why for key, value in table.items() if (why := _value_fault(key, value))}
+    found.update(_login_faults(table))
     files = dict.fromkeys(SOURCE_FILES, b"")
     for key in (key for key in SOURCE_FILES if key in table and key not in found):
         try:
@@ -68,7 +77,10 @@ def read_source(table: object, config: Path, faults: list[Fault], read: ReadFile
 
 
 def with_key(source: SourceSettings, installation: object, config: Path) -> SourceSettings | None:
-    """Add the parts that `skep install` sends. `installation` is its valid table. None if that lacks them."""
+    """Add the installation's ID and key, which `skep install` sends to a server.
+
+    `installation` is the valid table `[installation]`. Returns None if that lacks them.
+    """
     match installation:
         case {"id": str(found), "files": list(names)} if AGE_KEY_FILE in names:
             return replace(source, installation=found, age_key=(config.parent / AGE_KEY_FILE).read_text("latin-1"))
@@ -77,7 +89,8 @@ def with_key(source: SourceSettings, installation: object, config: Path) -> Sour
 
 def _options(table: Mapping[str, Any]) -> SourceOptions:
     given = {key: table[key] for key in ("url", "branch", "prune") if key in table}
-    given |= {"interval_s": parse_duration(table["interval"])} if "interval" in table else {}
+    if "interval" in table:
+        given["interval_s"] = parse_duration(table["interval"])
     return SourceOptions(**given, path="/".join(PurePosixPath(table.get("path", "")).parts))
 
 
@@ -110,7 +123,7 @@ def _text_fault(key: str, text: str) -> str:
 
 
 def _login_faults(table: Mapping[str, object]) -> Iterator[tuple[str, str]]:
-    """The keys that the kind of URL needs, or has no use for."""
+    """The key and the message for each key that the kind of URL needs and lacks, or has no use for."""
     url = str(table.get("url"))
     if "url" not in table:
         yield "url", 'is required, such as "git@example.org:ops/prod.git"'
@@ -130,7 +143,9 @@ def _login_faults(table: Mapping[str, object]) -> Iterator[tuple[str, str]]:
 
 
 def _host_key(line: object) -> str:
-    """`TYPE BASE64`, also from a line of `ssh-keyscan` or of a .pub file. Empty if it is invalid."""
+    """Extract a public key as `TYPE BASE64`, also from a line of `ssh-keyscan` or of a .pub file. Empty if it is
+    invalid.
+    """
     try:
         [key] = _HOST_KEY.findall(line) if isinstance(line, str) else []
         base64.b64decode(key.split()[1], validate=True)

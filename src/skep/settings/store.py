@@ -20,7 +20,10 @@ _FORMS = "must be a file, etcd://HOST:PORT[,HOST:PORT…][/PREFIX] or swarm://CL
 
 @dataclass(frozen=True, slots=True)
 class StoreLocation:
-    """`name` is the file's path, the prefix in etcd, or the Swarm's cluster. `endpoints` are etcd's, as HOST:PORT."""
+    """The place of a store: a SQLite file, an etcd cluster or a Swarm.
+
+    `name` is the file's path, the prefix in etcd, or the Swarm's cluster. `endpoints` are etcd's, as HOST:PORT.
+    """
 
     kind: Literal["sqlite", "etcd", "swarm"]
     name: str
@@ -34,7 +37,7 @@ class StoreLocation:
 
 def swarm_fault(location: StoreLocation, clusters: Iterable[StaticCluster], installed: Installed | None) -> str:
     """The error for a store in a cluster that the settings do not name, or an empty string."""
-    if location.kind != "swarm" or any(one.name == location.name for one in clusters):
+    if location.kind != "swarm" or any(cluster.name == location.name for cluster in clusters):
         return ""
     if installed:
         return "" if location.name == installed.name else f"this installation's cluster is called {installed.name}"
@@ -42,7 +45,10 @@ def swarm_fault(location: StoreLocation, clusters: Iterable[StaticCluster], inst
 
 
 def store_location(text: str, folder: Path = Path()) -> StoreLocation:
-    """A relative path starts at `folder`. Raises ValueError, whose message never repeats a password."""
+    """Parse the setting `store`. A relative path starts at `folder`.
+
+    Raises ValueError, whose message never repeats a password.
+    """
     scheme, is_url, rest = text.partition("://")
     if not is_url:
         return StoreLocation("sqlite", str(_file(text, folder)))
@@ -60,7 +66,7 @@ def store_location(text: str, folder: Path = Path()) -> StoreLocation:
 
 
 def _file(text: str, folder: Path) -> Path:
-    """A directory stands for its skep.db."""
+    """The absolute path of a SQLite store. A directory stands for its skep.db. Raises ValueError for a mistyped URL."""
     if re.match(r"(etcd|swarm)(:|//)", text):
         raise ValueError(_FORMS)
     if re.match(r"[^/@]+:\d+([,/]|$)", text):
@@ -73,7 +79,9 @@ def _file(text: str, folder: Path) -> Path:
 
 
 def with_port(address: str, default: int) -> str:
-    """HOST or HOST:PORT, as HOST:PORT. Raises ValueError if it is invalid."""
+    """Return HOST or HOST:PORT as HOST:PORT, with the `default` port if it has none. Raises ValueError if it is
+    invalid.
+    """
     full = address if re.search(r":\d+$", address) else f"{address}:{default}"
     try:
         host, port = listen_address(full)
