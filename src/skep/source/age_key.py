@@ -15,7 +15,10 @@ KEY_PATTERN = re.compile(r"AGE-SECRET-KEY-1[0-9A-Z]+")
 
 
 class AgeKey:
-    """The key of the installation with this name. `text` is the secret half."""
+    """An installation's key for `age`, the file encryption that protects its secrets.
+
+    `text` is the secret half. `installation` is the installation's name, for errors.
+    """
 
     def __init__(self, identity: pyrage.x25519.Identity, installation: str) -> None:
         self._identity = identity
@@ -24,7 +27,7 @@ class AgeKey:
 
     @classmethod
     def find(cls, text: str, recipient: str, installation: str) -> "AgeKey | None":
-        """The key with this public half. A text may hold several keys, as for `age`."""
+        """The key whose public half is `recipient`, or None. The text may hold several keys, as for `age`."""
         for key in KEY_PATTERN.findall(text):
             with suppress(pyrage.IdentityError):
                 identity = pyrage.x25519.Identity.from_str(key)
@@ -51,7 +54,10 @@ class AgeKey:
 
 
 def stack_secret(name: str, get: Callable[[str], bytes]) -> bytes:
-    """The value for a stack. Turns the SkepErrors of `get` into the OSErrors that the reader of stacks expects."""
+    """Get a secret's value for a stack. No stack may have the store's key.
+
+    The SkepErrors of `get` become the OSErrors that the reader of stacks expects.
+    """
     if name == STORE_KEY:
         raise PermissionError(errno.EACCES, "the store's key is only for skep's servers")
     try:

@@ -20,23 +20,26 @@ from skep.specs.compose.folder import FolderFiles, read_folder
 
 
 def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -> Commit:
-    """`installation` is the ID that the marker must have. Raises CommitRefusedError."""
+    """Read the stacks of a commit. An invalid stack is listed as unreadable, and does not affect the others.
+
+    Raises CommitRefusedError if the folder as a whole is unusable, as when its marker file lacks the ID `installation`.
+    """
     try:
         cluster, key = _identify(tree, installation, age_key)
         files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest)
-        found, faults = read_folder(files, cluster, _contained)
+        found, faults = read_folder(files, cluster, _bugs_as_faults)
     except InvalidError as error:
         raise CommitRefusedError(info, _printable(error.faults)) from error
     stacks = {
-        one.spec.name: CommitStack(one.file, one.spec, one.mark, _printable(one.stack.warnings), one.stack.locate)
-        for one in found
+        read.spec.name: CommitStack(read.file, read.spec, read.mark, _printable(read.stack.warnings), read.stack.locate)
+        for read in found
     }
     unreadable = {name if name.isprintable() else ascii(name): _printable(faults[name]) for name in faults}
     return Commit(info, stacks, unreadable, setup_digests(files))
 
 
 @contextmanager
-def _contained(place: str) -> Iterator[None]:
+def _bugs_as_faults(place: str) -> Iterator[None]:
     """Turn a bug of the reader into a fault of one stack. The error's text may quote a secret, so it is dropped."""
     try:
         yield
@@ -49,7 +52,7 @@ def _contained(place: str) -> Iterator[None]:
 
 
 def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey]:
-    """The installation's name and key."""
+    """Check that the marker file names this installation, and return its name and key. Raises InvalidError."""
     match _marker(tree):
         case {"format": int(number)} if number > FORMAT:
             why = f"has format {number}, and the servers read up to {FORMAT}: run `skep install` with a newer skep"
@@ -63,6 +66,7 @@ def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey]
 
 
 def _marker(tree: Tree) -> object:
+    """The JSON of the marker file, or None if it is invalid. Raises InvalidError if the file cannot be read."""
     try:
         return json.loads(decode(tree.read(MARKER_FILE)))
     except OSError as error:
@@ -73,6 +77,8 @@ def _marker(tree: Tree) -> object:
 
 
 def _secret(tree: Tree, key: AgeKey, file: str) -> bytes | None:
+    """The decrypted content of a file in the folder of secrets. None for any other file."""
+
     def get(name: str) -> bytes:
         try:
             return key.decrypt(tree.read(file), file)
@@ -85,4 +91,6 @@ def _secret(tree: Tree, key: AgeKey, file: str) -> bytes | None:
 
 
 def _printable(faults: Iterable[Fault]) -> tuple[Fault, ...]:
-    return tuple(replace(one, message=plain(one.message), path=plain(one.path), file=plain(one.file)) for one in faults)
+    return tuple(
+        replace(fault, message=plain(fault.message), path=plain(fault.path), file=plain(fault.file)) for fault in faults
+    )

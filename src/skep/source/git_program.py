@@ -15,15 +15,22 @@ OUTPUT_BYTES_MAX = 32 * MIB
 LOG_BYTES_MAX = 64 * KIB
 
 _SETTINGS = ("core.hooksPath=/dev/null", "gc.auto=0", "maintenance.auto=false", "fetch.unpackLimit=1", "pack.threads=1")
-"""With this unpackLimit, a fetch arrives as one file, whose size the kernel limits."""
+"""git's configuration for each call. With this unpackLimit, a fetch arrives as one file, whose size the kernel limits.
+"""
 
 _LIMITED = 'ulimit -c 0 && ulimit -f "$0" && exec git "$@"'
+"""A shell script that runs git without core dumps, and with files of at most `$0` blocks."""
+
 _BLOCK_BYTES = 512
 _NOT_FOUND = 127
+"""The shell's exit code for a missing program."""
 
 
 class GitError(Exception):
-    """The message is git's raw stderr. It is no OSError or SkepError, so the reader of stacks blames no file for it."""
+    """A call of git has failed. The message is git's raw stderr.
+
+    It is no OSError or SkepError, so the reader of stacks blames no file for it.
+    """
 
 
 class TooLargeError(GitError):
@@ -32,14 +39,17 @@ class TooLargeError(GitError):
 
 @dataclass(frozen=True, slots=True)
 class Git:
-    """git on a bare `repository`. No file that it writes, and no object that it unpacks, can exceed `bytes_max`."""
+    """Runs git on a bare `repository`. No file that it writes, or object that it unpacks, can exceed `bytes_max`."""
 
     repository: Path
     bytes_max: int
     timeout_s: float
 
     async def run(self, *arguments: str, home: Path | None = None) -> bytes:
-        """The output. `home` has a login. Raises GitError, OSError or TimeoutError, and leaves no process behind."""
+        """Run a git command, and return its output. `home` is a folder with a login, from `logged_in`.
+
+        Raises GitError, OSError or TimeoutError, and leaves no process behind.
+        """
         process = await asyncio.create_subprocess_exec(
             *self._command(arguments),
             cwd=home or "/",
@@ -49,7 +59,7 @@ class Git:
             stderr=subprocess.PIPE,
             start_new_session=True,
         )
-        ended = asyncio.gather(_output(process), _log(process), process.wait())
+        ended = asyncio.gather(_read_output(process), _read_log(process), process.wait())
         try:
             async with asyncio.timeout(self.timeout_s):
                 output, log, code = await asyncio.shield(ended)
@@ -60,7 +70,9 @@ class Git:
         return self._checked(code, output, log)
 
     def blob(self, object_id: str) -> bytes:
-        """Blocks. The caller has checked the size. Raises only GitError."""
+        """Read a file's content by its object ID. This blocks, and raises only GitError. The caller has checked the
+        size.
+        """
         command = self._command(("cat-file", "blob", object_id))
         env = self._environment()
         try:
@@ -89,17 +101,22 @@ class Git:
         }
 
     def _checked(self, code: int, output: bytes, log: bytes) -> bytes:
+        """Return the output of a successful call, or raise the error that fits its failure."""
         if len(output) > OUTPUT_BYTES_MAX:
             raise TooLargeError("git's output is too long")
         if code == 0:
             return output
         if code == _NOT_FOUND:
             raise GitError("the program git is missing. `skep install` adds it to the managers")
-        is_large = b"\nfatal: attempting to allocate" in b"\n" + log or max([0, *self.pack_sizes()]) >= self.bytes_max
-        raise (TooLargeError if is_large else GitError)(log.decode(errors="replace"))
+        message = log.decode(errors="replace")
+        hit_memory_limit = b"\nfatal: attempting to allocate" in b"\n" + log
+        if hit_memory_limit or max(self.pack_sizes(), default=0) >= self.bytes_max:
+            raise TooLargeError(message)
+        raise GitError(message)
 
 
-async def _output(process: asyncio.subprocess.Process) -> bytes:
+async def _read_output(process: asyncio.subprocess.Process) -> bytes:
+    """Read stdout to its end. Kills the process once that exceeds OUTPUT_BYTES_MAX."""
     output = bytearray()
     while process.stdout and (piece := await process.stdout.read(MIB)):
         output += piece
@@ -108,8 +125,8 @@ async def _output(process: asyncio.subprocess.Process) -> bytes:
     return bytes(output)
 
 
-async def _log(process: asyncio.subprocess.Process) -> bytes:
-    """The last whole lines, so that no password is cut in two."""
+async def _read_log(process: asyncio.subprocess.Process) -> bytes:
+    """Read stderr, and keep its end. It keeps whole lines, so that no password is cut in two."""
     log = b""
     while process.stderr and (piece := await process.stderr.read(MIB)):
         log += piece

@@ -18,27 +18,31 @@ from skep.source.tree import Entry, Tree
 from skep.specs.endpoints import shown_url
 from skep.system.http_client import MIB, shown_size
 
+# The limits for all files of one commit, both packed and unpacked. The history does not count.
 BYTES_MAX = 100 * MIB
 ENTRIES_MAX = 100_000
-"""For all files of one commit, both packed and unpacked. The history does not count."""
 
 HEAD_S = 30.0
+"""The time limit for asking the git server for a branch's newest commit."""
+
 FETCH_S = 120.0
-"""The largest fetch needs 7 Mbit/s."""
+"""The time limit of a fetch. The largest one needs 7 Mbit/s."""
 
 FETCHES_MAX = 50
-"""Each fetch adds a pack. A new copy costs less than a collection of garbage."""
+"""The fetches after which the copy is made anew. Each adds a pack, and a new copy costs less than `git gc`."""
 
 LINE_MAX = 200
+"""The most characters that are kept of a commit's author and subject."""
 
 _REF = "refs/heads/fetched"
 _ENTRY = re.compile(r"([0-7]+) \w+ (\w+) +(?:(\d+)|-)\t(.+)", re.DOTALL)
 
 
 class GitSource:
-    """The installation with the ID `installation`, in the repository's folder `path`. Calls take turns.
+    """Reads the commits of one installation from a git repository, one call at a time.
 
-    `cache` is a folder for this object alone. It holds nothing that a fetch cannot bring back, and no decrypted stack.
+    `installation` is its ID, and `path` its folder in the repository. `cache` is a folder for this object alone. It
+    holds nothing that a fetch cannot bring back, and no decrypted stack.
     """
 
     def __init__(
@@ -66,15 +70,15 @@ class GitSource:
         if fault := branch_fault(branch):
             raise InvalidError([Fault(fault, "branch")])
         ref = f"refs/heads/{branch}"
-        async with self._turn(self._without_copy):
-            listed = await self._ask(self._without_copy, "ls-remote", "--heads", ref=ref)
+        async with self._locked(self._without_copy):
+            listed = await self._call_remote(self._without_copy, "ls-remote", "--heads", ref=ref)
         if found := re.search(rf"^([0-9a-f]+)\t{re.escape(ref)}$", listed.decode(errors="replace"), re.MULTILINE):
             return found[1]
         raise NotFoundError(f"{shown_url(self._remote.url)} has no branch {branch}")
 
     async def read(self, branch: str) -> Commit:
         head = await self.head(branch)
-        async with self._turn(self._git):
+        async with self._locked(self._git):
             if 0 < len(self._fetched) < FETCHES_MAX:
                 with suppress(GitError):  # The copy may be damaged, so only a new one shows whose fault it is.
                     if sum(self._git.pack_sizes()) < self._git.bytes_max:
@@ -89,8 +93,11 @@ class GitSource:
                 raise self._too_large(CommitInfo(head)) from None
 
     @asynccontextmanager
-    async def _turn(self, git: Git) -> AsyncIterator[None]:
-        """The errors have no cause attached, since git's raw text may repeat the login."""
+    async def _locked(self, git: Git) -> AsyncIterator[None]:
+        """Hold the lock for the block, and turn its failures into UnavailableError.
+
+        That error has no cause attached, since git's raw text may repeat the login.
+        """
         try:
             async with self._lock:
                 self._cache.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -104,7 +111,8 @@ class GitSource:
             cause = f"git cannot work in {self._cache}: {error.strerror}"
         raise UnavailableError(f"cannot read {shown_url(self._remote.url)}: {cause}") from None
 
-    async def _ask(self, git: Git, *command: str, ref: str) -> bytes:
+    async def _call_remote(self, git: Git, *command: str, ref: str) -> bytes:
+        """Run a git command against the remote. The login is on disk only during the call."""
         home = self._cache / "login"
         with logged_in(self._remote, home):
             return await git.run(*command, "--", self._remote.url, ref, home=home)
@@ -114,21 +122,23 @@ class GitSource:
         await asyncio.to_thread(shutil.rmtree, self._git.repository, ignore_errors=True)
 
     async def _read(self, branch: str, head: str) -> Commit:
-        if is_new := head not in self._fetched:
+        """Fetch the branch unless the copy has `head`, and parse the commit. A fetch may bring a newer one."""
+        is_new = head not in self._fetched
+        if is_new:
             options = ("--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules")
-            await self._ask(self._git, "fetch", *options, ref=f"+refs/heads/{branch}:{_REF}")
-        info = _info(
-            await self._git.run("log", "-1", "--format=format:%H%x00%an%x00%s", _REF if is_new else head, "--")
-        )
+            await self._call_remote(self._git, "fetch", *options, ref=f"+refs/heads/{branch}:{_REF}")
+        revision = _REF if is_new else head
+        info = _parse_info(await self._git.run("log", "-1", "--format=format:%H%x00%an%x00%s", revision, "--"))
         if is_new:
             self._fetched.append(info.id)
         listed = await self._git.run("ls-tree", "-r", "-t", "-l", "-z", info.id)
         return await asyncio.to_thread(self._parse, info, listed)
 
     def _parse(self, info: CommitInfo, listed: bytes) -> Commit:
-        if listed.count(0) > ENTRIES_MAX:
+        """Check the commit's size by the output of `git ls-tree`, and read its stacks. This blocks."""
+        if listed.count(b"\0") > ENTRIES_MAX:
             raise self._too_large(info)
-        listing = dict(map(_entry, listed.split(b"\0")[:-1]))
+        listing = dict(map(_parse_entry, listed.split(b"\0")[:-1]))
         if sum(entry.size for entry in listing.values()) > self._git.bytes_max:
             raise self._too_large(info)
         return read_commit(info, Tree(listing, self._path, self._git.blob), self._installation, self._age_key)
@@ -139,12 +149,15 @@ class GitSource:
         return CommitRefusedError(info, [Fault(f"the repository has more than {limits} in this commit: {advice}")])
 
 
-def _info(output: bytes) -> CommitInfo:
+def _parse_info(output: bytes) -> CommitInfo:
     return CommitInfo(*(plain(shortened(text, LINE_MAX)) for text in output.decode(errors="replace").split("\0", 2)))
 
 
-def _entry(line: bytes) -> tuple[str, Entry]:
-    """git lists a missing blob without a size, and still succeeds."""
+def _parse_entry(line: bytes) -> tuple[str, Entry]:
+    """Parse a line of `git ls-tree` into a path and its entry.
+
+    A missing blob is detected here: git lists it without a size, and still succeeds.
+    """
     if not (found := _ENTRY.fullmatch(line.decode(errors="backslashreplace"))):
         raise GitError("a file of the commit is damaged")
     mode, object_id, size, path = found.groups()

@@ -19,7 +19,10 @@ _SSH = (
     " -oStrictHostKeyChecking=yes -oHostKeyAlias=source -oUserKnownHostsFile=./known_hosts"
     " -oGlobalKnownHostsFile=/dev/null -oCheckHostIP=no -oUpdateHostKeys=no"
 )
-"""The paths are relative, since ssh would split or expand some absolute ones. `-v` shows the server's key."""
+"""The ssh command for git, which uses only the source's key and host keys.
+
+The paths are relative, since ssh would split or expand some absolute ones. `-v` shows the server's key.
+"""
 
 _CAUSES = {
     r"(?s)Server host \w+: (\S+ [^\s,]+).*Host key verification failed": (
@@ -33,12 +36,16 @@ _CAUSES = {
     ),
     r"returned error: (30\d)": r"the server redirects (HTTP \1). Use the final URL, which usually ends in .git",
 }
+"""Patterns in git's stderr, each with its explanation for users."""
 _GENERAL_ADVICE = re.compile(r"fatal: Could not read from remote repository\..*?repository exists\.", re.DOTALL)
 
 
 @contextmanager
 def logged_in(remote: Remote, home: Path) -> Iterator[None]:
-    """Fill the folder `home` for the block. git must have it as its home and its working directory."""
+    """Write the login into the folder `home`, and remove that after the block.
+
+    git must have the folder as its home and its working directory.
+    """
     files = {
         ".gitconfig": _config(remote),
         "key": pem_text(remote.ssh_key),
@@ -61,7 +68,7 @@ def pem_text(content: bytes) -> str:
 
 
 def _config(remote: Remote) -> str:
-    """A redirect would take the header with the login to another server."""
+    """The text of .gitconfig. It forbids redirects, which would take the header with the login to another server."""
     lines = ["[core]", f"sshCommand = {_SSH}", "[ssh]", "variant = ssh", "[http]", "followRedirects = false"]
     if remote.password:
         lines.append(f"extraHeader = Authorization: Basic {_basic(remote)}")
@@ -75,13 +82,13 @@ def _password(remote: Remote) -> str:
 
 
 def _basic(remote: Remote) -> str:
-    """Most servers accept any user's name with a token."""
+    """The credentials for HTTP Basic authentication. Most servers accept any user's name with a token."""
     username = remote.username or "git"
     return base64.b64encode(f"{username}:{_password(remote)}".encode()).decode()
 
 
 def explain(remote: Remote, log: str) -> str:
-    """The cause in git's stderr, as one printable line. A server may repeat the login there."""
+    """The cause in git's stderr, as one printable line. It hides the password, which a server may repeat there."""
     if password := _password(remote):
         for form in (_basic(remote), password.encode().decode("latin-1"), password):  # git reads a page as Latin-1
             log = log.replace(form, "***")

@@ -15,7 +15,10 @@ from skep.system.server_socket import CONFIG_NAME
 
 
 def setup_digests(files: FolderFiles) -> dict[str, str]:
-    """By file name. Only values count, and the contents of the files that settings name. Empty for an invalid file."""
+    """The digests of the file of machines and of the settings file, by file name. An invalid file's is "".
+
+    Only values count, and the contents of the files that the settings name. So a changed comment changes no digest.
+    """
     return {
         MACHINES_FILE: _digest(files, MACHINES_FILE, _groups),
         CONFIG_NAME: _digest(files, CONFIG_NAME, lambda text: _settings(text, files)),
@@ -31,7 +34,7 @@ def _digest(files: FolderFiles, name: str, values: Callable[[str], object]) -> s
 
 
 def _groups(text: str) -> object:
-    return {str(one.spec.key): json.loads(to_json(one.spec)) for one in parse([SourceFile(MACHINES_FILE, text)])}
+    return {str(group.spec.key): json.loads(to_json(group.spec)) for group in parse([SourceFile(MACHINES_FILE, text)])}
 
 
 def _settings(text: str, files: FolderFiles) -> object:
@@ -40,6 +43,7 @@ def _settings(text: str, files: FolderFiles) -> object:
 
 
 def _named_files(table: Mapping[str, object], name: str = "") -> Iterator[str]:
+    """The paths that the table `name` and its subtables may refer to. The values of a table `secrets` name secrets."""
     for key, value in table.items():
         if isinstance(value, dict):
             yield from _named_files(value, key)
@@ -50,7 +54,10 @@ def _named_files(table: Mapping[str, object], name: str = "") -> Iterator[str]:
 
 
 def _content(files: FolderFiles, path: str) -> bytes:
-    """Empty for a value that names no file, such as that of `tls_listen`. git may convert a plain file's line ends."""
+    """The content of a file, decrypted if it is a secret. Empty for a value that names no file, as for `tls_listen`.
+
+    A plain file's line ends are normalised, because git may convert them.
+    """
     try:
         return files.secret(path) or files.read(path).replace(b"\r\n", b"\n")
     except OSError:

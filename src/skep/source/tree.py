@@ -12,9 +12,9 @@ from typing import NamedTuple
 from skep.specs.compose.folder import OUTSIDE
 from skep.specs.compose.host import FILE_BYTES_MAX, TOO_LARGE
 
+# The most links and characters in one path, as on Linux.
 LINKS_MAX = 40
 PATH_MAX = 4096
-"""The links and characters in one path, as on Linux."""
 
 _SUBMODULE = 0o160000
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
@@ -29,7 +29,11 @@ class Entry(NamedTuple):
 
 
 class Tree:
-    """`listing` has the whole commit by path. The methods take paths relative to `folder`, and raise OSError."""
+    """A read-only file system over one `folder` of a commit.
+
+    `listing` has the whole commit by path, and `blob` reads a content by its object ID. The methods take paths relative
+    to `folder`, and raise OSError.
+    """
 
     def __init__(self, listing: Mapping[str, Entry], folder: str, blob: Callable[[str], bytes]) -> None:
         self._listing = {**listing, "": Entry(stat.S_IFDIR)}
@@ -44,7 +48,8 @@ class Tree:
         entry = self._entry(self.real(path))
         if stat.S_ISDIR(entry.mode):
             raise _error(errno.EISDIR)
-        if (content := self._content(entry)).startswith(_LFS_POINTER):
+        content = self._content(entry)
+        if content.startswith(_LFS_POINTER):
             raise OSError(errno.EINVAL, "it is in Git LFS, which skep does not fetch; commit the file itself")
         return content
 
@@ -55,7 +60,7 @@ class Tree:
         return self._children[real]
 
     def real(self, path: str) -> str:
-        """The path in the repository, without links. It may be missing."""
+        """Resolve a path to one in the repository without links. It may be missing, but must not leave the folder."""
         root = self._follow([], self._folder)
         parts = self._follow(root, path)
         if parts[: len(root)] != root:
@@ -63,6 +68,9 @@ class Tree:
         return "/".join(parts)
 
     def _follow(self, start: list[str], path: str) -> list[str]:
+        """Walk along `path` from the folder `start`, through `..` and links. Returns the names from the repository's
+        root.
+        """
         parts = start.copy()
         left = _steps(path)
         links = 0
@@ -77,9 +85,10 @@ class Tree:
                 raise OSError(errno.EINVAL, f"{name} is a submodule, which skep does not fetch; commit its files")
             elif not stat.S_ISLNK(entry.mode):
                 parts.append(name)
-            elif (links := links + 1) > LINKS_MAX:
-                raise _error(errno.ELOOP)
             else:
+                links += 1
+                if links > LINKS_MAX:
+                    raise _error(errno.ELOOP)
                 left += _steps(self._content(entry).decode(errors="backslashreplace"))
         return parts
 
