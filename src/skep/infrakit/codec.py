@@ -41,8 +41,11 @@ _HEALTHS = (Health.UNKNOWN, Health.HEALTHY, Health.UNHEALTHY)
 
 
 def instance_spec_to_wire(spec: InstanceSpec) -> RawJson:
-    """`{"Properties":…,"Tags":…,"Init":…,"LogicalID":…,"Attachments":…}`. Empty tags and attachments are null."""
-    attachments = [object_of(ID=string(one.id), Type=string(one.type)) for one in spec.attachments]
+    """Encodes an instance spec as `{"Properties":…,"Tags":…,"Init":…,"LogicalID":…,"Attachments":…}`.
+
+    Empty tags and attachments are null.
+    """
+    attachments = [object_of(ID=string(item.id), Type=string(item.type)) for item in spec.attachments]
     return object_of(
         Properties=written(spec.properties),
         Tags=string_map(spec.tags),
@@ -61,7 +64,7 @@ def instance_spec_from_wire(raw: RawJson, place: str = "Spec") -> InstanceSpec:
         tags=text_map(found.get("Tags"), f"{place}.Tags"),
         init=text(found.get("Init"), f"{place}.Init"),
         logical_id=optional_text(found.get("LogicalID"), f"{place}.LogicalID"),
-        attachments=tuple(_attachment(one, f"{place}.Attachments") for one in attachments),
+        attachments=tuple(_attachment(item, f"{place}.Attachments") for item in attachments),
     )
 
 
@@ -71,7 +74,7 @@ def _attachment(raw: RawJson, place: str) -> Attachment:
 
 
 def description_to_wire(description: InstanceDescription) -> RawJson:
-    """`{"ID":…,"LogicalID":…,"Tags":…}`. InfraKit has no field for the machine's state."""
+    """Encodes a machine as `{"ID":…,"LogicalID":…,"Tags":…}`. InfraKit has no field for the machine's state."""
     return object_of(
         ID=string(description.id), LogicalID=string(description.logical_id), Tags=string_map(description.tags)
     )
@@ -99,29 +102,34 @@ _DESCRIPTIONS = msgspec.json.Decoder(list[_Description])
 
 
 def descriptions_to_wire(descriptions: Sequence[InstanceDescription]) -> RawJson:
-    """A list, never null."""
-    plain = if_plain([_Description(one.id, one.logical_id, dict(one.tags) or None) for one in descriptions])
-    return plain or list_of([description_to_wire(one) for one in descriptions])
+    """Encodes machines as a list, which is never null."""
+    plain = if_plain(
+        [_Description(machine.id, machine.logical_id, dict(machine.tags) or None) for machine in descriptions]
+    )
+    return plain or list_of([description_to_wire(machine) for machine in descriptions])
 
 
 def descriptions_from_wire(raw: RawJson | None, place: str = "Descriptions") -> tuple[InstanceDescription, ...]:
     """Decodes a list of machines; empty for null."""
     try:
         usual = _DESCRIPTIONS.decode(raw or NULL)
-    except msgspec.DecodeError:
-        return tuple(description_from_wire(one, place) for one in items(raw, place, "[]instance.Description"))
-    return tuple(InstanceDescription(one.ID, one.LogicalID, one.Tags or {}) for one in usual)
+    except msgspec.DecodeError:  # not the usual spelling: decode each machine by Go's rules
+        return tuple(description_from_wire(machine, place) for machine in items(raw, place, "[]instance.Description"))
+    return tuple(InstanceDescription(machine.ID, machine.LogicalID, machine.Tags or {}) for machine in usual)
 
 
 def allocation_to_wire(allocation: Allocation) -> RawJson:
-    """`{"Size":…,"LogicalIDs":…}`. With logical IDs the size is 0; without them `LogicalIDs` is null."""
+    """Encodes an allocation as `{"Size":…,"LogicalIDs":…}`.
+
+    With logical IDs the size is 0. Without them, `LogicalIDs` is null.
+    """
     names = allocation.logical_ids
     size = 0 if names else allocation.size
     return object_of(Size=str(size).encode(), LogicalIDs=list_of([string(name) for name in names]) if names else NULL)
 
 
 def allocation_from_wire(raw: RawJson, place: str = "Allocation") -> Allocation:
-    """Both fields as sent. The caller checks whether both may be set."""
+    """Decodes an allocation, with both fields as sent. The caller checks whether both may be set."""
     found = fields(raw, ("Size", "LogicalIDs"), place)
     return Allocation(
         unsigned(found.get("Size"), f"{place}.Size"), texts(found.get("LogicalIDs"), f"{place}.LogicalIDs")
@@ -129,7 +137,7 @@ def allocation_from_wire(raw: RawJson, place: str = "Allocation") -> Allocation:
 
 
 def group_to_wire(group: CommittedGroup) -> RawJson:
-    """`{"ID":…,"Properties":…}`."""
+    """Encodes a group as `{"ID":…,"Properties":…}`."""
     return object_of(ID=string(group.id), Properties=written(group.properties))
 
 
@@ -140,7 +148,10 @@ def group_from_wire(raw: RawJson, place: str = "Spec") -> CommittedGroup:
 
 
 def group_description_to_wire(description: GroupDescription) -> RawJson:
-    """`{"Instances":[…],"Converged":…}`, plus an optional `"Error"`, which InfraKit's programs ignore."""
+    """Encodes a group's description as `{"Instances":[…],"Converged":…}`.
+
+    skep adds an optional `"Error"`, which InfraKit's programs ignore.
+    """
     error = {"Error": string(description.error)} if description.error else {}
     instances = descriptions_to_wire(description.instances)
     return object_of(Instances=instances, Converged=boolean(description.converged), **error)
@@ -157,7 +168,7 @@ def group_description_from_wire(raw: RawJson, place: str = "Description") -> Gro
 
 
 def health_to_wire(health: Health) -> RawJson:
-    """0 unknown, 1 healthy, 2 unhealthy."""
+    """Encodes a health as a number: 0 unknown, 1 healthy, 2 unhealthy."""
     return RawJson(str(_HEALTHS.index(health)).encode())
 
 
@@ -186,7 +197,10 @@ _NAMES = ("jsonrpc", "method", "params", "id")
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A call. `id` stays raw JSON, so that numbers are echoed exactly. None means that no response is wanted."""
+    """A decoded JSON-RPC call.
+
+    `id` stays raw JSON, so that numbers are echoed exactly. None means that no response is wanted.
+    """
 
     id: bytes | None
     service_method: str
@@ -216,19 +230,19 @@ def decode_request(body: bytes) -> Request | Refusal:
     except GoDecodeError:
         return Refusal(b"")
     id = found.get("id", NULL)
-    known = None if id == NULL else bytes(id)
+    request_id = None if id == NULL else bytes(id)
     try:
         version = text(found.get("jsonrpc"), "serverRequest.jsonrpc")
         method = text(found.get("method"), "serverRequest.method")
     except GoTypeError as fault:
-        return _refusal(known, PARSE_ERROR, str(fault), NULL)
+        return _refusal(request_id, PARSE_ERROR, str(fault), NULL)
     params = found.get("params", NULL)
     if version != "2.0":
         data = object_of(
             jsonrpc=string(version), method=string(method), params=written(params), id=written(RawJson(id))
         )
-        return _refusal(known, INVALID_REQUEST, "jsonrpc must be 2.0", data)
-    return Request(known, method, params)
+        return _refusal(request_id, INVALID_REQUEST, "jsonrpc must be 2.0", data)
+    return Request(request_id, method, params)
 
 
 def _refusal(id: bytes | None, code: int, message: str, data: RawJson) -> Refusal:
@@ -236,34 +250,40 @@ def _refusal(id: bytes | None, code: int, message: str, data: RawJson) -> Refusa
 
 
 def result(id: bytes, value: RawJson) -> bytes:
-    """A success response. `value` is sent unchanged."""
+    """Encodes a success response. `value` is sent unchanged."""
     return b'{"jsonrpc":"2.0","result":' + value + b',"id":' + id + b"}\n"
 
 
 def error(id: bytes, code: int, message: str, data: RawJson = NULL) -> bytes:
-    """An error response."""
-    told = object_of(code=str(code).encode(), message=string(message), data=data)
-    return b'{"jsonrpc":"2.0","error":' + told + b',"id":' + id + b"}\n"
+    """Encodes an error response."""
+    error_json = object_of(code=str(code).encode(), message=string(message), data=data)
+    return b'{"jsonrpc":"2.0","error":' + error_json + b',"id":' + id + b"}\n"
 
 
 def encode_request(service_method: str, params: RawJson, id: int) -> bytes:
-    """The body of a call."""
+    """Encodes the body of a call."""
     return object_of(jsonrpc=b'"2.0"', method=string(service_method), params=params, id=str(id).encode())
 
 
 def decode_answer(body: bytes) -> RawJson:
-    """The result. Raises RpcError for an error or a null result, and GoDecodeError for an invalid response."""
+    """Decodes a response, and returns its result.
+
+    Raises RpcError for an error or a null result, and GoDecodeError for an invalid response.
+    """
     found = fields(first_value(body), ("result", "error"))
-    told = found.get("error", NULL)
-    if told != NULL:
-        raise _rpc_error(told)
+    error_json = found.get("error", NULL)
+    if error_json != NULL:
+        raise _rpc_error(error_json)
     if found.get("result", NULL) == NULL:
         raise RpcError(SERVER_ERROR, "result is null")
     return found["result"]
 
 
 def _rpc_error(error: RawJson) -> RpcError:
-    """Any value other than an error object becomes the message. It is shortened for terminals and logs."""
+    """Decodes a response's error, shortened for terminals and logs.
+
+    Any value other than an error object becomes the message.
+    """
     try:
         found = fields(error, ("code", "message"))
         return RpcError(_code(found.get("code", NULL)), shortened(text(found.get("message")), MESSAGE_MAX))
@@ -272,4 +292,5 @@ def _rpc_error(error: RawJson) -> RpcError:
 
 
 def _code(raw: RawJson) -> int:
-    return int(raw) if kind_of(raw) == "number" and raw.lstrip(b"-").isdigit() and len(raw) < 12 else SERVER_ERROR
+    is_small_integer = kind_of(raw) == "number" and raw.lstrip(b"-").isdigit() and len(raw) < 12
+    return int(raw) if is_small_integer else SERVER_ERROR

@@ -45,7 +45,10 @@ _UPDATING = ("MaxSurge", "MaxUnavailable")
 
 @dataclass(frozen=True, slots=True)
 class GroupRequest:
-    """A group as sent. `sized`: a size was given, even 0. `updating`: skep's extension, as raw values."""
+    """A group as InfraKit's client sent it.
+
+    `sized`: a size was given, even 0. `updating`: skep's extension, as raw values.
+    """
 
     id: str
     allocation: Allocation
@@ -74,7 +77,7 @@ def read_group_request(group: CommittedGroup) -> GroupRequest:
 
 
 def not_found(kind: str, name: str) -> NotFoundError:
-    """InfraKit writes no space after the colon."""
+    """The error for a missing plugin, with InfraKit's text. That has no space after the colon."""
     return NotFoundError(f"Failed to find {kind} plugin '{name}':{PLUGIN_NOT_FOUND(name=name)}")
 
 
@@ -165,7 +168,7 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """An existing machine. `current`: it matches the new spec ("desired" in InfraKit)."""
+    """An existing machine. `slot` is its logical ID. `current`: it matches the new spec ("desired" in InfraKit)."""
 
     slot: str | None
     current: bool
@@ -174,36 +177,41 @@ class Live:
 def commit_text(before: Committed | None, after: Committed, live: Sequence[Live]) -> str:
     """Summarises a commit. `before` is None for a new group. `live` are the machines with its tag."""
     if before is None:
-        return _managing(after.allocation, live)
+        return _summarise_new_group(after.allocation, live)
     wanted = after.allocation.logical_ids
     if not wanted:
-        return _sized(before, after, live)
+        return _summarise_sized(before, after, live)
     if frozenset(wanted) == frozenset(before.allocation.logical_ids):
         return _rolling(len(wanted))
-    return _renamed(frozenset(wanted), live)
+    return _summarise_new_ids(frozenset(wanted), live)
 
 
-def _managing(allocation: Allocation, live: Sequence[Live]) -> str:
+def _summarise_new_group(allocation: Allocation, live: Sequence[Live]) -> str:
+    """Summarises the first commit of a group, which may adopt existing machines."""
     text = f"Managing {allocation.count} instances"
-    rolled = _rolled(allocation, live)
+    rolled = _count_replaced(allocation, live)
     return f"{text}, then {_lower(_rolling(rolled))}" if rolled else text
 
 
-def _rolled(allocation: Allocation, live: Sequence[Live]) -> int:
+def _count_replaced(allocation: Allocation, live: Sequence[Live]) -> int:
     """The number of machines to replace. Scaling down removes outdated machines first."""
     wanted = frozenset(allocation.logical_ids)
-    outdated = sum(not one.current for one in live if not wanted or one.slot in wanted)
-    current = sum(one.current for one in live if not wanted or one.slot in wanted)
+    staying = [machine for machine in live if not wanted or machine.slot in wanted]
+    outdated = sum(not machine.current for machine in staying)
+    current = sum(machine.current for machine in staying)
     return min(outdated, max(0, allocation.count - current))
 
 
-def _sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
-    """Like InfraKit's scaler, compares the sizes in the specs and not the number of machines."""
+def _summarise_sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
+    """Summarises a commit of a group without logical IDs.
+
+    Like InfraKit's scaler, it compares the sizes in the specs and not the number of machines.
+    """
     size = after.allocation.count
-    undesired = sum(not one.current for one in live)
+    undesired = sum(not machine.current for machine in live)
     more = size - before.allocation.count
     if more < 0:
-        return _shrinking(-more, size, max(0, size - (len(live) - undesired)))
+        return _summarise_shrinking(-more, size, max(0, size - (len(live) - undesired)))
     growing = f"Adding {more} instances to increase the group size to {size}"
     if more > 0:
         return f"{_rolling(undesired)}, then {_lower(growing)}" if undesired else growing
@@ -212,18 +220,21 @@ def _sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
     return "Noop" if before == after else "Adjusting the instance configuration, no restarts necessary"
 
 
-def _shrinking(fewer: int, size: int, rolled: int) -> str:
-    """InfraKit writes two spaces after the comma."""
+def _summarise_shrinking(fewer: int, size: int, rolled: int) -> str:
+    """Summarises a commit that lowers the size. InfraKit writes two spaces after the comma."""
     text = f"Terminating {fewer} instances to reduce the group size to {size}"
     return f"{text},  then {_lower(_rolling(rolled))}" if rolled else text
 
 
-def _renamed(wanted: frozenset[str], live: Sequence[Live]) -> str:
-    """The logical IDs changed. InfraKit crashes while trying to reject this (infrakit-compat.md 3.10: G4, G5)."""
-    there = [one for one in live if one.slot in wanted]
-    missing = len(wanted - {one.slot for one in there})
+def _summarise_new_ids(wanted: frozenset[str], live: Sequence[Live]) -> str:
+    """Summarises a commit that changes the logical IDs.
+
+    InfraKit crashes while trying to reject this (infrakit-compat.md 3.10: G4, G5).
+    """
+    there = [machine for machine in live if machine.slot in wanted]
+    missing = len(wanted - {machine.slot for machine in there})
     leaving = len(live) - len(there)
-    outdated = sum(not one.current for one in there)
+    outdated = sum(not machine.current for machine in there)
     parts = [
         f"Adding {missing} instances for new logical IDs" if missing else "",
         f"Terminating {leaving} instances without a logical ID of the group" if leaving else "",
@@ -250,8 +261,9 @@ UNREACHABLE_TIMEOUT_S = 10.0
 """How long `destroy` tolerates an unreachable plugin: InfraKit's poll interval, and longer than a restart."""
 
 UNLISTED_S = 300.0
+"""How long destroyed machines may stay listed."""
 UNLISTED_POLL_S = 1.0
-"""How long destroyed machines may stay listed, and how often to check."""
+"""How often to check whether they still are."""
 
 NAMED_MAX = 10
 """An error names at most this many machines, and counts the rest."""
@@ -261,7 +273,10 @@ ASKER = "InfraKit's group interface"
 
 
 class CommittedGroups:
-    """Implements ports.GroupPlugin."""
+    """A group plugin that turns each call into commands and queries of the control plane.
+
+    Implements ports.GroupPlugin.
+    """
 
     def __init__(self, plane: ControlPlane, plugins: Plugins, clock: Clock) -> None:
         self._commands = plane.commands
@@ -272,7 +287,10 @@ class CommittedGroups:
         self._clock = clock
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
-        """Validates in InfraKit's order. Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2)."""
+        """Validates a group in InfraKit's order, applies it, and returns a summary.
+
+        Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2).
+        """
         asked = read_group_request(group)
         await self._validate(asked)
         spec = group_spec(asked)
@@ -281,8 +299,8 @@ class CommittedGroups:
         return text
 
     async def _validate(self, asked: GroupRequest) -> None:
-        await _found("Flavor", asked.flavor, self._ask_flavor(asked))
-        await _found("Instance", asked.instance, self._ask_instance(asked))
+        await _translate_not_found("Flavor", asked.flavor, self._ask_flavor(asked))
+        await _translate_not_found("Instance", asked.instance, self._ask_instance(asked))
 
     async def _ask_flavor(self, asked: GroupRequest) -> None:
         try:
@@ -316,8 +334,11 @@ class CommittedGroups:
         await self._commands.free(key, Caller(who or ASKER))
 
     async def describe(self, group: str) -> GroupDescription:
-        """A fresh list of the machines. Converged comes from a status at most one second old, and is false if that
-        status has different machines (infrakit-compat.md 3.10: G10)."""
+        """Lists the group's machines afresh, and says whether the group has converged.
+
+        Converged comes from a status at most one second old, and is false if that status has different machines
+        (infrakit-compat.md 3.10: G10).
+        """
         document = await self._required(group)
         view = await self._status.summary(document.key)
         listed = await self._machines(_group_of(document))
@@ -339,8 +360,9 @@ class CommittedGroups:
         await self._commands.scale(document.key, size, Caller(who or ASKER))
 
     async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
-        """The group is not reconciled meanwhile, so it replaces none of the machines and removes no others.
+        """Drains and destroys these machines, and lowers the group's size.
 
+        The group is not reconciled meanwhile, so it replaces none of the machines and removes no others.
         The size is lowered last. After a crash, the group therefore replaces the machines that are gone.
         """
         key = (await self._required(group)).key
@@ -350,8 +372,10 @@ class CommittedGroups:
             check_size(spec.allocation, 0)
             listed = {machine.id: machine for machine in await self._machines(spec)}
             if unknown := [id for id in instances if id not in listed]:
-                raise RefusedError(f"Group '{group}' has no instance {_some(unknown, ', ')}; nothing was destroyed")
-            await self._refuse_data(key, instances)
+                raise RefusedError(
+                    f"Group '{group}' has no instance {_join_some(unknown, ', ')}; nothing was destroyed"
+                )
+            await self._refuse_if_holding_data(key, instances)
             destroyed: set[str] = set()
             try:
                 for id in dict.fromkeys(instances):
@@ -360,7 +384,8 @@ class CommittedGroups:
             finally:
                 await self._shrink(spec, destroyed, who)
 
-    async def _refuse_data(self, key: Key, instances: Sequence[str]) -> None:
+    async def _refuse_if_holding_data(self, key: Key, instances: Sequence[str]) -> None:
+        """Raises RefusedError if a volume lives on one of the machines, and UnavailableError while that is unknown."""
         seen = (await self._observations.standing(key)).seen
         if seen is None:
             raise UnavailableError(f"Group '{key.name}' has not been observed yet; nothing was destroyed")
@@ -377,31 +402,41 @@ class CommittedGroups:
             raise RejectedError(f"instance {machine.id} of group '{spec.id}' was not destroyed: {error}") from error
 
     async def _shrink(self, spec: GroupSpec, destroyed: set[str], who: str) -> None:
-        """Counts only machines that are no longer listed. The group would remove others in place of listed ones."""
+        """Waits for the destroyed machines to leave the listing, and lowers the size by those that have left.
+
+        The group would remove other machines in place of those that are still listed.
+        """
         end_s = self._clock.monotonic_s() + UNLISTED_S
         left = destroyed
-        while left and (left := destroyed & {machine.id for machine in await self._machines(spec)}):
-            if self._clock.monotonic_s() >= end_s:
+        while left:
+            left = destroyed & {machine.id for machine in await self._machines(spec)}
+            if not left or self._clock.monotonic_s() >= end_s:
                 break
             await self._clock.sleep(UNLISTED_POLL_S)
-        if (gone := len(destroyed - left)) and (size := await self.size(spec.id)):
-            await self.set_size(spec.id, max(0, size - gone), who)
+        gone = len(destroyed - left)
+        if gone:
+            size = await self.size(spec.id)
+            if size:
+                await self.set_size(spec.id, max(0, size - gone), who)
         if left:
             raise UnavailableError(
                 f"destroyed instances of group '{spec.id}' are still listed, so they will be replaced: "
-                + _some(sorted(left), ", ")
+                + _join_some(sorted(left), ", ")
             )
 
     async def destroy(self, group: str, who: str = "") -> None:
         document = await self._required(group)
         [change, *_] = await self._commands.delete(document.key, Caller(who or ASKER), again=True)
         waiting = _DestroyWatch(group, change.generation, self._clock.monotonic_s())
-        while await self._is_there(document):
+        while await self._is_being_destroyed(document):
             waiting.look(await self._observations.standing(document.key), self._clock.monotonic_s())
             await self._clock.sleep(DESTROY_POLL_S)
 
-    async def _is_there(self, before: SpecDocument) -> bool:
-        """Raises ConflictError if the group was committed again before its last old machine was destroyed."""
+    async def _is_being_destroyed(self, before: SpecDocument) -> bool:
+        """Whether a deleted group is still being destroyed.
+
+        Raises ConflictError if the group was committed again before its last old machine was destroyed.
+        """
         now = await self._catalog.get(before.key)
         if now is None or (now.uid != before.uid and before.uid not in now.lives):
             return False
@@ -417,15 +452,16 @@ class CommittedGroups:
 
 
 async def _unrecorded(phase: Phase) -> None:
-    """No ledger tracks this drain, so a repeated one starts over."""
+    """Discards a drain's progress. No ledger (the stored actions in flight) has it, so a repeated drain starts over."""
 
 
-def _some(names: Sequence[str], separator: str) -> str:
+def _join_some(names: Sequence[str], separator: str) -> str:
+    """Joins at most NAMED_MAX names, and counts the rest."""
     more = [f"and {len(names) - NAMED_MAX} more"] if len(names) > NAMED_MAX else []
     return separator.join([*names[:NAMED_MAX], *more])
 
 
-async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
+async def _translate_not_found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
     """Rewrites a missing-plugin error to InfraKit's text. Other errors pass through."""
     try:
         await answer
@@ -437,43 +473,47 @@ async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
 
 @dataclass(slots=True)
 class _DestroyWatch:
-    """Watches a destroy in progress. `well_s` is when the plugins last responded."""
+    """Watches a destroy in progress. `responded_s` is when the plugins last responded."""
 
     group: str
     generation: int
-    well_s: float
+    responded_s: float
 
-    def look(self, standing: KeyState, now_s: float) -> None:
-        """Raises UnavailableError if the plugins stay unreachable, and RejectedError if every remaining machine failed
-        to be destroyed. The controller keeps retrying in both cases."""
-        seen = standing.seen
+    def look(self, state: KeyState, now_s: float) -> None:
+        """Checks the group's latest state, and raises if the caller should stop waiting.
+
+        Raises UnavailableError if the plugins stay unreachable, and RejectedError if every remaining machine failed
+        to be destroyed. The controller keeps retrying in both cases.
+        """
+        seen = state.seen
         silent = seen is not None and EVERYTHING in seen.observed.silent
-        if not silent and not standing.trouble:
-            self.well_s = now_s
-        elif now_s - self.well_s >= UNREACHABLE_TIMEOUT_S:
-            why = standing.trouble or "its instance plugin is unreachable"
+        if not silent and not state.trouble:
+            self.responded_s = now_s
+        elif now_s - self.responded_s >= UNREACHABLE_TIMEOUT_S:
+            why = state.trouble or "its instance plugin is unreachable"
             raise UnavailableError(f"Group '{self.group}' cannot be destroyed yet and will be retried: {why}")
         if seen is not None and seen.desired.generation >= self.generation:
-            _refuse_if_stuck(self.group, standing, [m.id for m in seen.observed.members])
+            _refuse_if_stuck(self.group, state, [m.id for m in seen.observed.members])
 
 
-def _last_error(standing: KeyState) -> str:
+def _last_error(state: KeyState) -> str:
     """The unresolved error with the latest retry time (infrakit-compat.md 7 #4)."""
-    failures = [f for f in standing.record.ledger.failures if f.message]
-    if standing.trouble or not failures:
-        return standing.trouble
+    failures = [f for f in state.record.ledger.failures if f.message]
+    if state.trouble or not failures:
+        return state.trouble
     last = max(failures, key=lambda failure: failure.retry_s)
     return f"{last.subject}: {last.message}" if last.subject else last.message
 
 
-def _refuse_if_stuck(group: str, standing: KeyState, left: Sequence[str]) -> None:
-    failures = standing.record.ledger.failures
+def _refuse_if_stuck(group: str, state: KeyState, left: Sequence[str]) -> None:
+    """Raises RejectedError if the removal of every remaining machine has failed."""
+    failures = state.record.ledger.failures
     failed = {f.subject: f.message for f in failures if f.kind in REMOVALS and f.count}
     if not left or not all(member in failed for member in left):
         return
     raise RejectedError(
         f"{len(left)} instances of group '{group}' could not be destroyed yet and will be retried: "
-        + _some([f"{member}: {failed[member]}" for member in left], "; ")
+        + _join_some([f"{member}: {failed[member]}" for member in left], "; ")
     )
 
 

@@ -9,7 +9,7 @@ from skep.specs.go_json import GoDecodeError, fields, members, string
 
 
 def allocation_of(group: CommittedGroup) -> Allocation:
-    """Raises RefusedError if the group is malformed."""
+    """The group's size or logical IDs. Raises RefusedError if the group is malformed."""
     try:
         return allocation_from_wire(fields(group.properties, ("Allocation",)).get("Allocation", NULL))
     except GoDecodeError as error:
@@ -30,4 +30,5 @@ def resized(group: CommittedGroup, size: int) -> CommittedGroup:
     found = {} if group.properties == NULL else members(group.properties, "", "struct")
     parts = {"Allocation" if name.lower() == "allocation" else name: value for name, value in found.items()}
     parts["Allocation"] = RawJson(b'{"Size":%d}' % size)
-    return CommittedGroup(group.id, RawJson(b"{%s}" % b",".join(string(n) + b":" + v for n, v in parts.items())))
+    pairs = b",".join(string(name) + b":" + value for name, value in parts.items())
+    return CommittedGroup(group.id, RawJson(b"{%s}" % pairs))

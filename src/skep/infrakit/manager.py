@@ -1,5 +1,8 @@
 """The manager: a proxy for a group plugin that stores committed groups and acts only on the leader.
 
+The *backend* is the group plugin behind the proxy. It *watches* the groups that were committed to it. To *free* a
+group makes it stop watching, and leaves the machines. A group is *settled* once the backend has it as it is stored.
+
 On the leader, the backend plugin watches exactly the stored groups, and destroys those marked for it. On other
 managers, or if the leader is unknown, it watches none. Every poll enforces this, so nothing depends on an earlier poll
 or process (infrakit-compat.md 3.9).
@@ -42,7 +45,10 @@ def emptied(group: CommittedGroup) -> CommittedGroup | None:
 
 
 STATUS_TIMEOUT_S = 10.0
-"""An engine takes up to 20 s to report a lost quorum. Another manager may be the leader long before that."""
+"""Timeout of a leader check.
+
+An engine takes up to 20 s to report a lost quorum. Another manager may be the leader long before that.
+"""
 DESTROY_RETRY_MAX_S = 300.0
 """The longest back-off for a rejected destroy. The delay starts at one poll and doubles, because each call makes the
 group plugin retry all machines at once."""
@@ -51,24 +57,30 @@ WHO = "infrakit-manager"
 
 
 @dataclass(frozen=True, slots=True)
-class _Taken:
+class _AcceptedGroup:
     """A group that the backend accepted: as committed, and as the backend reported it at the last poll."""
 
     committed: RawJson
     shown: RawJson | None = None
 
     def is_stored(self, stored: StoredGroup | None) -> bool:
+        """Whether the store still has the group as it was committed."""
         return stored is not None and written(stored.group.properties) == self.committed
 
     def is_shown(self, shown: RawJson) -> bool:
-        """The backend reformats groups, so its report is compared with its previous report."""
+        """Whether the backend reports the group unchanged.
+
+        The backend reformats groups, so its report is compared with its previous report.
+        """
         return self.shown in (None, shown)
 
 
 class Manager:
-    """Implements ports.GroupPlugin. `run` does the polling.
+    """A group plugin that stores each change, and then forwards it to the backend. Implements ports.GroupPlugin.
 
-    A follower's errors begin with InfraKit's `not-a-leader`, and name the leader if it is known.
+    `run` does the polling. A follower's errors begin with InfraKit's `not-a-leader`, and name the leader if it is
+    known.
+    `plugin` is the name of `backend` in the stored document.
     """
 
     def __init__(
@@ -80,7 +92,6 @@ class Manager:
         clock: Clock,
         poll_interval_s: float,
     ) -> None:
-        """`plugin` is the name of `backend` in the stored document."""
         self._backend = backend
         self._plugin = plugin
         self._leadership = leadership
@@ -88,11 +99,11 @@ class Manager:
         self._clock = clock
         self._poll_interval_s = poll_interval_s
         self._leads: bool | None = None
-        self._turn: asyncio.Task[None] | None = None
-        self._turn_failure = ""
+        self._reconcile_task: asyncio.Task[None] | None = None
+        self._reconcile_failure = ""
         self._settling: dict[str, asyncio.Task[SkepError | None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._settled: dict[str, _Taken] = {}  # by group, since this manager became the leader
+        self._settled: dict[str, _AcceptedGroup] = {}  # by group, since this manager became the leader
         self._failures: dict[str, str] = {}  # last error, by group
         self._gone: set[str] = set()  # destroyed, and their mark in the document could not be removed yet
         self._refused: dict[str, tuple[int, float]] = {}  # rejected destroys: count and last time
@@ -102,11 +113,11 @@ class Manager:
         try:
             while True:
                 await self._poll_leader()
-                if self._turn is None or self._turn.done():
-                    self._turn = asyncio.create_task(self._reconcile(), name="turn of the manager")
+                if self._reconcile_task is None or self._reconcile_task.done():
+                    self._reconcile_task = asyncio.create_task(self._reconcile(), name="turn of the manager")
                 await self._clock.sleep(self._poll_interval_s)
         finally:
-            self._drop_work()
+            self._cancel_work()
 
     # --- The Group interface
 
@@ -127,7 +138,7 @@ class Manager:
         try:
             return await self._commit_stored(group, who)
         except SkepError as error:
-            self._note(group.id, error)
+            self._record_failure(group.id, error)
             raise UnavailableError(
                 f"group '{group.id}' is stored, but the commit failed and will be retried: {error}"
             ) from error
@@ -144,7 +155,10 @@ class Manager:
             await self._store_and_commit(resized(await self._stored(group), size), what, who)
 
     async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
-        """Stores the size that the backend loses, or the next poll would replace the machines."""
+        """Destroys machines in the backend, and lowers the stored size by as much as the backend's has fallen.
+
+        Otherwise the next poll would replace the machines.
+        """
         what = f"destroy instances of group '{group}'"
         await self._require_lead(what)
         async with self._lock(group):
@@ -160,6 +174,7 @@ class Manager:
                     await self._store.change(lambda document: self._committed(document, smaller))
 
     async def _stored(self, group: str) -> CommittedGroup:
+        """The stored group. Raises NotFoundError if there is none, and RefusedError if it is being destroyed."""
         document = await self._store.load()
         _refuse_if_destroying(document, group)
         if group not in document.groups:
@@ -188,7 +203,10 @@ class Manager:
             raise
 
     async def destroy(self, group: str, who: str = "") -> None:
-        """Continues until the group is gone, even if the leader changes or the caller disconnects."""
+        """Marks the group in the store as being destroyed, and waits until it is gone.
+
+        The destroy continues even if the leader changes or the caller disconnects.
+        """
         await self._require_lead(f"destroy group '{group}'")
         if group not in (await self._store.load()).destroying:
             async with self._lock(group):
@@ -213,6 +231,7 @@ class Manager:
     # --- Leadership
 
     async def _require_lead(self, what: str) -> None:
+        """Raises unless this manager leads right now. `what` names the operation in the error."""
         try:
             status = await self._check_leader()
         except SkepError as error:
@@ -235,7 +254,8 @@ class Manager:
             async with asyncio.timeout(STATUS_TIMEOUT_S):
                 status = await self._leadership.status()
         except TimeoutError as error:
-            self._set_leading(False, why := f"no response within {STATUS_TIMEOUT_S:.0f} s")
+            why = f"no response within {STATUS_TIMEOUT_S:.0f} s"
+            self._set_leading(False, why)
             raise UnavailableError(why) from error
         except Exception as error:
             self._set_leading(False, str(error))
@@ -244,54 +264,65 @@ class Manager:
         return status
 
     def _set_leading(self, leads: bool, reason: str) -> None:
+        """Records whether this manager leads. A change cancels all work, and discards what it knew about the groups."""
         if leads == self._leads:
             return
         self._leads = leads
         log.info("this manager leads" if leads else "this manager does not lead", leader=reason)
-        self._drop_work()
+        self._cancel_work()
         self._settled.clear()
         self._failures.clear()
         self._gone.clear()  # another leader may have finished, and created a new group with that name
         self._refused.clear()
 
-    def _drop_work(self) -> None:
-        for task in [self._turn, *self._settling.values()]:
+    def _cancel_work(self) -> None:
+        for task in [self._reconcile_task, *self._settling.values()]:
             if task is not None:
                 task.cancel()
-        self._turn = None
+        self._reconcile_task = None
 
     # --- Polling
 
     async def _reconcile(self) -> None:
-        """Failures are logged when they change: the next poll tries again."""
+        """Compares the backend with the store once, as the leader or as a follower.
+
+        Failures are logged when they change: the next poll tries again.
+        """
         failure = ""
         try:
-            await (self._lead() if self._leads else self._follow())
+            if self._leads:
+                await self._lead()
+            else:
+                await self._follow()
         except SkepError as error:
             failure = str(error)
-            if failure != self._turn_failure:
+            if failure != self._reconcile_failure:
                 log.warning("reconcile failed", error=failure)
         except Exception:
             log.exception("reconcile failed with an unexpected error")
-        self._turn_failure = failure
+        self._reconcile_failure = failure
 
     async def _lead(self) -> None:
-        """Commits each group that differs from the store. Causes: the backend restarted, another manager led between
-        two polls, or a dead process's call arrived late."""
+        """Starts a task for each group that the backend must commit, free or destroy to match the store.
+
+        They differ if the backend restarted, another manager led between two polls, or a dead process's call arrived
+        late.
+        """
         document = await self._store.load()
         watched = {group.id: group.properties for group in await self._backend.inspect()}
         self._settled = {
-            id: replace(taken, shown=watched[id])
-            for id, taken in self._settled.items()
-            if id in watched and taken.is_shown(watched[id]) and taken.is_stored(document.groups.get(id))
+            id: replace(accepted, shown=watched[id])
+            for id, accepted in self._settled.items()
+            if id in watched and accepted.is_shown(watched[id]) and accepted.is_stored(document.groups.get(id))
         }
         missing = document.groups.keys() - self._settled.keys()
         extra = watched.keys() - document.groups.keys()
-        due = {group for group in document.destroying if self._is_due(group)}
+        due = {group for group in document.destroying if self._is_destroy_due(group)}
         for group in ((missing | extra) - document.destroying.keys()) | due:
             self._settle_soon(group, WHO)
 
-    def _is_due(self, group: str) -> bool:
+    def _is_destroy_due(self, group: str) -> bool:
+        """Whether the back-off after the group's last rejected destroy has passed."""
         count, refused_s = self._refused.get(group, (0, 0.0))
         delay_s = min(DESTROY_RETRY_MAX_S, self._poll_interval_s * (2.0 ** min(count, 32) - 1) / 2)
         return self._clock.monotonic_s() - refused_s >= delay_s
@@ -348,7 +379,7 @@ class Manager:
             async with self._lock(group):
                 await self._settle_stored(await self._store.load(), group, who)
         except SkepError as error:
-            self._note(group, error)
+            self._record_failure(group, error)
             return error
         except Exception as error:
             log.exception("group reconcile failed with an unexpected error", group=group)
@@ -366,17 +397,17 @@ class Manager:
             log.info("committed a stored group", group=group, details=details)
 
     def _is_settled(self, stored: StoredGroup) -> bool:
-        taken = self._settled.get(stored.group.id)
-        return taken is not None and taken.is_stored(stored)
+        accepted = self._settled.get(stored.group.id)
+        return accepted is not None and accepted.is_stored(stored)
 
     async def _commit_stored(self, group: CommittedGroup, who: str) -> str:
         details = await self._backend.commit(group, pretend=False, who=who)
-        self._settled[group.id] = _Taken(written(group.properties))
+        self._settled[group.id] = _AcceptedGroup(written(group.properties))
         self._failures.pop(group.id, None)
         return details
 
     async def _destroy_stored(self, group: CommittedGroup, who: str) -> None:
-        """Removes the stored mark last, so that the next leader continues after a crash."""
+        """Destroys a group, and removes it from the store last, so that the next leader continues after a crash."""
         if group.id not in self._gone:
             await self._try_to_destroy(group, who)
             self._gone.add(group.id)
@@ -385,6 +416,7 @@ class Manager:
         log.info("destroyed a group", group=group.id)
 
     async def _try_to_destroy(self, group: CommittedGroup, who: str) -> None:
+        """Destroys a group, and counts a rejection for the back-off."""
         try:
             await self._destroy(group, who)
         except RejectedError:
@@ -393,7 +425,10 @@ class Manager:
             raise
 
     async def _destroy(self, group: CommittedGroup, who: str) -> None:
-        """A backend destroys only watched groups, so after a restart the group is committed first (3.7)."""
+        """Has the backend destroy a group.
+
+        A backend destroys only watched groups, so after a restart the group is committed first (3.7).
+        """
         try:
             await self._backend.destroy(group.id, who)
         except SkepError as error:
@@ -420,7 +455,7 @@ class Manager:
         _refuse_if_destroying(document, group.id)
         return document.committed(group, self._plugin)
 
-    def _note(self, group: str, error: SkepError) -> None:
+    def _record_failure(self, group: str, error: SkepError) -> None:
         """Records a failure, and logs it if the reason changed."""
         if self._failures.get(group) != str(error):
             log.warning("group reconcile failed", group=group, error=str(error))

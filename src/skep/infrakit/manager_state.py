@@ -33,7 +33,8 @@ def read_document(text: bytes, place: str) -> GroupDocument:
     """
     try:
         known, other = _split(text, "Groups", "Destroying")
-        groups, destroying = (_keys(known[name]) for name in ("Groups", "Destroying"))
+        groups = _keys(known["Groups"])
+        destroying = _keys(known["Destroying"])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         message = f"is not a valid group document: {error or 'it is empty'}; fix it, or remove it to start empty"
         raise InvalidError([Fault(f"{place} {message}")]) from error
@@ -53,7 +54,7 @@ def _groups(entries: Mapping[str, RawJson]) -> Mapping[str, StoredGroup]:
 
 
 def _stored(id: str, entry: RawJson) -> StoredGroup:
-    """The ID comes from the key. InfraKit repeats it in the properties."""
+    """Decodes one group's entry. The ID comes from the key, although InfraKit repeats it in the properties."""
     try:
         known, other = _split(entry, "Plugin", "Properties")
         spec, _ = _split(known["Properties"], "ID", "Properties")
@@ -94,7 +95,7 @@ def _keys(text: bytes) -> _Keys:
 
 
 def _encoded(value: object) -> RawJson:
-    """`value` is a string, or a dict of raw JSON values."""
+    """Encodes a string, or a dict of raw JSON values."""
     raw = {key: msgspec.Raw(text) for key, text in value.items()} if isinstance(value, dict) else value
     return RawJson(msgspec.json.encode(raw))
 
@@ -103,7 +104,10 @@ def _encoded(value: object) -> RawJson:
 
 LABEL = "infrakit"
 LABEL_BYTES_MAX = 1024 * 1024
-"""A size that Swarm's raft was measured to accept. Each change sends the whole object to every manager."""
+"""Maximum size of the label, which Swarm's raft was measured to accept.
+
+Each change sends the whole object to every manager.
+"""
 DOCUMENT_BYTES_MAX = 64 * 1024 * 1024
 """Limits decompression. No real document that fits in a label is this large."""
 WRITES_MAX = 10
@@ -147,6 +151,7 @@ class SwarmGroupStore:
 
 
 def _packed(document: GroupDocument) -> str:
+    """Encodes the document as a label: zlib in Base64. Raises RefusedError if it is too large."""
     label = base64.b64encode(zlib.compress(written_document(document))).decode()
     if len(label) > LABEL_BYTES_MAX:
         raise RefusedError(
@@ -181,10 +186,10 @@ class FileGroupStore:
     """Implements ports.GroupStore with `FOLDER/global.config` (0600). The first write creates the folder (0700).
 
     Writes are atomic, so a crash or a full disk keeps the old file. A lock serialises managers that share the folder.
+    `lock_wait_s` is how long to wait for another manager's write.
     """
 
     def __init__(self, folder: Path, lock_wait_s: float = LOCK_WAIT_S) -> None:
-        """`lock_wait_s` is how long to wait for another manager's write."""
         self._path = folder / FILE_NAME
         self._lock_wait_s = lock_wait_s
         self._writing = asyncio.Lock()
@@ -237,7 +242,7 @@ class SwarmLeadership:
         self._engine = engine
 
     async def status(self) -> LeaderStatus:
-        """Raises UnavailableError on a worker, or without a quorum."""
+        """Asks the Swarm for its leader. Raises UnavailableError on a worker, or without a quorum."""
         own = (await self._engine.info()).node_id
         if not own:
             raise UnavailableError(f"could not find the leader: {self._engine.endpoint} is not in a Swarm")

@@ -12,7 +12,10 @@ from aiohttp.http_exceptions import LineTooLong
 from skep.system.http_client import KIB, read_within, shown_size, system_tls_context
 
 CONNECT_S = 5.0
-"""Allows for one or two lost packets. Without a timeout, InfraKit's client hung forever on a dead host."""
+"""Timeout for connecting, which allows for one or two lost packets.
+
+Without a timeout, InfraKit's client hung forever on a dead host.
+"""
 
 CONNECT_RETRY_S = 0.005
 """Retry interval while a plugin's listen backlog is full. Python servers default to a backlog of 5, and InfraKit's
@@ -22,12 +25,15 @@ IDLE_S = 4.0
 """Keep-alive time. Shorter than that of common servers (5 s), so that no call uses a closing connection."""
 
 HEADER_BYTES_MAX = 64 * KIB
-"""One header of a response. aiohttp limits their number."""
+"""Maximum size of one header of a response. aiohttp limits their number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A plugin's address. `mark` changes when the socket is recreated, which means a new process."""
+    """Where a plugin listens: a unix `socket`, or else a `url`.
+
+    `shown` is the address in messages. `mark` changes when the socket is recreated, which means a new process.
+    """
 
     shown: str
     socket: str = ""
@@ -36,7 +42,7 @@ class Address:
 
 
 class Connections:
-    """The connections to one address."""
+    """A pool of HTTP connections to one address."""
 
     def __init__(self, address: Address) -> None:
         self.address = address
@@ -53,7 +59,7 @@ class Connections:
             await session.close()
 
     async def post(self, body: bytes, bytes_max: int) -> tuple[int, bytes]:
-        """The response's status and body.
+        """Posts a body, and returns the response's status and body.
 
         Raises OSError without a connection, and ValueError for an incomplete, invalid or too long response.
         """
@@ -84,7 +90,7 @@ def _translated(error: aiohttp.ClientError) -> OSError | ValueError:
 
 
 def _session(address: Address) -> aiohttp.ClientSession:
-    """The pool has no limit, because RpcClient limits concurrent calls."""
+    """Opens a client session. Its pool has no limit, because RpcClient limits concurrent calls."""
     connector: aiohttp.BaseConnector
     if address.socket:
         connector = _RetryingConnector(address.socket, limit=0, keepalive_timeout=IDLE_S)
@@ -102,19 +108,23 @@ def _session(address: Address) -> aiohttp.ClientSession:
 
 
 class _RetryingConnector(aiohttp.UnixConnector):
-    """Retries while the backlog is full. asyncio mistakes that case for a connection, and loses the call."""
+    """A unix connector that retries while the plugin's listen backlog is full.
+
+    asyncio mistakes that case for a connection, and loses the call.
+    """
 
     async def _create_connection(
         self, req: aiohttp.ClientRequest, traces: object, timeout: aiohttp.ClientTimeout
     ) -> ResponseHandler:
         try:
-            _, protocol = await self._loop.create_unix_connection(self._factory, sock=await _accepted(self.path))
+            _, protocol = await self._loop.create_unix_connection(self._factory, sock=await _connect_unix(self.path))
         except OSError as error:
             raise aiohttp.ClientConnectorError(req.connection_key, error) from error
         return protocol
 
 
-async def _accepted(path: str) -> socket.socket:
+async def _connect_unix(path: str) -> socket.socket:
+    """Connects to a unix socket, and waits for room in its backlog."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         while True:

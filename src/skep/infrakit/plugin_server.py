@@ -18,7 +18,7 @@ from skep.api.listeners.unix_sockets import listen_unix, removed_at_exit
 from skep.model.errors import RefusedError, UnavailableError
 
 BODY_BYTES_MAX = 16 * 1024 * 1024
-"""Ample for a machine's Init, which a cloud may limit to 16 KiB."""
+"""Maximum size of a request. It is ample for a machine's Init script, which a cloud may limit to 16 KiB."""
 
 HELD_BYTES_MAX = 64 * 1024 * 1024
 """Total size of the bodies in progress: 500 machines with 128 KiB each."""
@@ -26,7 +26,10 @@ HELD_BYTES_MAX = 64 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Timeouts(ServerTimeouts):
-    """Go clients poll over long-lived connections. The grace period is InfraKit's."""
+    """The timeouts of a plugin's server.
+
+    Go clients poll over long-lived connections. The grace period is InfraKit's.
+    """
 
     idle_s: int = 3600
     grace_s: int = 10
@@ -57,7 +60,7 @@ class _Calls:
     def __init__(self, app: Application) -> None:
         self._app = app
         self._running: set[asyncio.Task[Any]] = set()
-        self._held = 0
+        self._held_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         task = asyncio.current_task()
@@ -85,7 +88,7 @@ class _Calls:
     def _oversize(self, body_bytes: int) -> Response | None:
         if body_bytes > BODY_BYTES_MAX:
             return self._app.refusal(413, "the request is larger than 16 MiB")
-        if self._held > HELD_BYTES_MAX:
+        if self._held_bytes > HELD_BYTES_MAX:
             return self._app.refusal(503, "too many large requests at once: try again in a moment")
         return None
 
@@ -96,21 +99,24 @@ class _Calls:
             async for part in request.stream():
                 parts.append(part)
                 taken += len(part)
-                self._held += len(part)
+                self._held_bytes += len(part)
                 if refusal := self._oversize(taken):
                     return refusal
             body = b"".join(parts)
             parts.clear()
             return await self._app.answer(body, request.state.peer)
         finally:
-            self._held -= taken
+            self._held_bytes -= taken
 
 
 class _PluginProtocol(PeerProtocol):
     """Adapts the API's protocol to InfraKit's clients."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """A request's time runs from its first byte, because Go clients open spare connections that stay silent."""
+        """Accepts a connection without starting the request timeout.
+
+        A request's time runs from its first byte, because Go clients open spare connections that stay silent.
+        """
         super().connection_made(transport)
         self._stop_clock()
 
@@ -151,11 +157,11 @@ def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
 
 
 async def answer_on(
-    listener: socket.socket, app: Application, stop: asyncio.Event, patience: Timeouts = PATIENCE
+    listener: socket.socket, app: Application, stop: asyncio.Event, timeouts: Timeouts = PATIENCE
 ) -> None:
     """Serves until `stop`, then gives running calls a grace period."""
     calls = _Calls(app)
     try:
-        await serve_on(listener, calls, _PluginProtocol, patience, stop)
+        await serve_on(listener, calls, _PluginProtocol, timeouts, stop)
     finally:
         await calls.end()

@@ -37,7 +37,10 @@ NO_GROUPS: Mapping[str, StoredGroup] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class GroupDocument:
-    """Groups by ID. The leader keeps destroying those in `destroying`. `other` holds unknown keys."""
+    """Everything that the managers store: their groups, by ID.
+
+    The leader keeps destroying those in `destroying`. `other` holds unknown keys.
+    """
 
     groups: Mapping[str, StoredGroup] = field(default_factory=lambda: NO_GROUPS)
     destroying: Mapping[str, StoredGroup] = field(default_factory=lambda: NO_GROUPS)

@@ -40,7 +40,10 @@ LOGICAL_ID_TAG = "infrakit.logical_id"
 
 
 class _Remote:
-    """One interface of a plugin. `tag` is the parameter that selects a sub-type in later InfraKit versions."""
+    """The client side of one interface of a plugin.
+
+    `tag` is the parameter that selects a sub-type in later InfraKit versions.
+    """
 
     interface = ""
     tag = b"Type"
@@ -53,7 +56,7 @@ class _Remote:
         return await self._peer.call(self.interface, method, self._tagged(params))
 
     def _tagged(self, params: RawJson) -> RawJson:
-        """Adds the sub-type only if one is named, because v0.1.0 lacks the parameter."""
+        """Adds the sub-type to the parameters, but only if one is named, because v0.1.0 lacks the parameter."""
         if not self._peer.kind:
             return params
         comma = b"" if params == rpc_messages.NOTHING else b","
@@ -80,7 +83,7 @@ class _Remote:
 
 
 class RemoteInstance(_Remote):
-    """Implements ports.InstancePlugin, StaysOnHost and ReportsAddresses."""
+    """An instance plugin in another process. Implements ports.InstancePlugin, StaysOnHost and ReportsAddresses."""
 
     interface = "Instance"
 
@@ -97,7 +100,10 @@ class RemoteInstance(_Remote):
             raise InvalidError([Fault(error.message)]) from error
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """A missing ID fails only this call. Any machine that was created appears in the next listing (G3)."""
+        """Creates a machine, and returns its ID.
+
+        A missing ID fails only this call. Any machine that was created appears in the next listing (G3).
+        """
         answer = await self._call("Provision", rpc_messages.provision_params(spec))
         instance = self._read("Provision", answer, rpc_messages.read_provisioned)
         if not instance:
@@ -105,16 +111,22 @@ class RemoteInstance(_Remote):
         return instance
 
     async def destroy(self, instance: str) -> None:
-        """Each InfraKit plugin has its own error for a missing machine, so the listing decides whether it is gone."""
+        """Destroys a machine, and succeeds if it is already gone.
+
+        Each InfraKit plugin has its own error for a missing machine, so the listing decides whether it is gone.
+        """
         try:
             await self._call("Destroy", rpc_messages.instance_destroy_params(instance))
         except RejectedError as error:
-            if any(one.id == instance for one in await self.describe({})):
+            if any(machine.id == instance for machine in await self.describe({})):
                 raise
             log.warning("destroy reported an error, but the machine is gone", instance=instance, error=str(error))
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """Any error counts as unreachable. Filters the result, because some plugins ignore the tags (5.2)."""
+        """Lists the machines that have these tags. Any error counts as unreachable.
+
+        The result is filtered again, because some plugins ignore the tags (5.2).
+        """
         try:
             answer = await self._call("DescribeInstances", rpc_messages.describe_instances_params(tags))
         except RejectedError as error:
@@ -122,19 +134,19 @@ class RemoteInstance(_Remote):
 
         def matching() -> list[InstanceDescription]:
             found = self._read("DescribeInstances", answer, rpc_messages.read_descriptions)
-            return [_named(one) for one in found if tags.items() <= one.tags.items()]
+            return [_with_logical_id(machine) for machine in found if tags.items() <= machine.tags.items()]
 
         return await without_blocking(answer, matching)
 
 
-def _named(instance: InstanceDescription) -> InstanceDescription:
-    """InfraKit master stores the logical ID in a tag for plugins that have no field for it."""
+def _with_logical_id(instance: InstanceDescription) -> InstanceDescription:
+    """Fills in the logical ID from a tag, where InfraKit master stores it for plugins that have no field for it."""
     named = instance.logical_id or instance.tags.get(LOGICAL_ID_TAG) or None
     return instance if named == instance.logical_id else replace(instance, logical_id=named)
 
 
 class RemoteFlavor(_Remote):
-    """Implements ports.FlavorPlugin."""
+    """A flavor in another process. Implements ports.FlavorPlugin."""
 
     interface = "Flavor"
     _one_by_one = False
@@ -146,7 +158,9 @@ class RemoteFlavor(_Remote):
             raise InvalidError([Fault(error.message)]) from error
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """Treats errors as "not ready", so that workers committed before their managers join later. Prepare creates
+        """Has the flavor complete a machine's spec.
+
+        Errors count as "not ready", so that workers committed before their managers join later. Prepare creates
         nothing, and InfraKit's flavors have no separate error for an unreachable cluster.
 
         A flavor may change tags but not drop them: a machine without its group's tag would be recreated forever.
@@ -161,36 +175,41 @@ class RemoteFlavor(_Remote):
         return replace(prepared, tags={**spec.tags, **prepared.tags})
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """A plugin error makes the health unknown. An unreachable plugin fails the whole check.
+        """Asks for the health of each machine.
 
+        A plugin error makes the health unknown. An unreachable plugin fails the whole check.
         skep's flavors answer for many machines in one call. Others answer for the first, and get a call for each.
         """
         answers: list[MemberHealth] = []
         self._one_by_one = False
         while len(instances) > len(answers) + 1 and not self._one_by_one:
             asked = instances[len(answers) : len(answers) + CHECKED_AT_ONCE]
-            told = await self._together(properties, asked)
-            self._one_by_one = len(told) < len(asked)
-            answers += told
+            healths = await self._together(properties, asked)
+            self._one_by_one = len(healths) < len(asked)
+            answers += healths
         return [*answers, *await self._each(properties, instances[len(answers) :])]
 
     def checked_one_by_one(self) -> bool:
-        """Implements ports.ChecksOneByOne."""
+        """Whether the last health check needed a call for each machine. Implements ports.ChecksOneByOne."""
         return self._one_by_one
 
     async def _together(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """The health of all machines, of the first, or of none if the plugin rejects the call."""
+        """Asks about many machines in one call.
+
+        Returns the health of all machines, of the first, or of none if the plugin rejects the call.
+        """
         try:
             answer = await self._call("Healthy", rpc_messages.healthy_params(properties, instances))
         except RejectedError:
             return ()
-        told = self._read("Healthy", answer, rpc_messages.read_healths)
-        return told if len(told) == len(instances) else told[:1]
+        healths = self._read("Healthy", answer, rpc_messages.read_healths)
+        return healths if len(healths) == len(instances) else healths[:1]
 
     async def _each(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
+        """Asks about each machine in a call of its own, concurrently. The first failure cancels the others."""
         try:
             async with asyncio.TaskGroup() as group:
-                asked = [group.create_task(self._health(properties, one)) for one in instances]
+                asked = [group.create_task(self._health(properties, machine)) for machine in instances]
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         return [answer.result() for answer in asked]
@@ -205,8 +224,11 @@ class RemoteFlavor(_Remote):
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
     ) -> None:
-        """The protocol cannot carry `request`, so the plugin sets its own timeouts. A machine that is not in the
-        cluster counts as drained, even if the plugin reports an error."""
+        """Has the flavor drain a machine, unless its whole cluster ends.
+
+        The protocol cannot carry `request`, so the plugin sets its own timeouts. A machine that is not in the
+        cluster counts as drained, even if the plugin reports an error.
+        """
         if request.cluster_ends:
             return
         try:
@@ -217,7 +239,7 @@ class RemoteFlavor(_Remote):
 
 
 class RemoteGroup(_Remote):
-    """Implements ports.GroupPlugin. The protocol has no field for `who`."""
+    """A group plugin in another process. Implements ports.GroupPlugin. The protocol has no field for `who`."""
 
     interface = "Group"
     tag = b"Name"
@@ -263,16 +285,17 @@ SCHEMES = {"tcp": "http", "http": "http", "https": "https"}
 
 
 class PluginFolder:
-    """Implements ports.Plugins, plus `group`. Plugins are looked up on each call, so they may restart at any time.
+    """Finds plugins by name in the plugin directory. Implements ports.Plugins, plus `group`.
 
-    NAME is a socket, or a file `NAME.listen` that contains `tcp://HOST:PORT`. `NAME/TYPE` selects a sub-type in later
-    InfraKit versions.
+    Plugins are looked up on each call, so they may restart at any time. NAME is a socket, or a file `NAME.listen`
+    that contains `tcp://HOST:PORT`. `NAME/TYPE` selects a sub-type in later InfraKit versions.
+
+    `hint` is appended to InfraKit's "Plugin not found" error.
     """
 
     def __init__(
         self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES, fence: Fence = no_fence
     ) -> None:
-        """`hint` is appended to InfraKit's "Plugin not found" error."""
         self._folder = folder
         self._hint = hint
         self._deadlines = deadlines
@@ -311,7 +334,10 @@ class PluginFolder:
         return self._peers[name]
 
     def _address(self, name: str) -> Address:
-        """Raises NotFoundError, with InfraKit's text, if there is no socket and no valid `.listen` file."""
+        """Looks up a plugin's current address.
+
+        Raises NotFoundError, with InfraKit's text, if there is no socket and no valid `.listen` file.
+        """
         found = find_plugin(self._folder, name, self._warn)
         if found and found.is_local:
             return Address(found.address, found.address, mark=found.mark)

@@ -21,18 +21,20 @@ from skep.system.http_client import KIB, MIB
 T = TypeVar("T")
 
 LIST_BYTES_MAX = 64 * MIB
-"""Enough for 50,000 machines with 1 KiB of tags each."""
+"""Maximum size of a response that is a list. It is enough for 50,000 machines with 1 KiB of tags each."""
 ANSWER_BYTES_MAX = 4 * MIB
-"""For all other responses. The largest holds an init script, which clouds limit to some kilobytes."""
+"""Maximum size of all other responses. The largest holds an init script, which clouds limit to some kilobytes."""
+
+# These limit the number of JSON values, on which the time to decode depends. 50,000 machines with 17 tags each fit.
 LIST_COMMAS_MAX = 1_000_000
 ANSWER_COMMAS_MAX = 200_000
-"""Limit the number of JSON values, on which the time to decode depends. 50,000 machines with 17 tags each fit."""
+
 LISTS = frozenset({"Instance.DescribeInstances", "Group.DescribeGroup", "Group.InspectGroups"})
 
+# Concurrent calls per plugin. Actions can take half an hour, so reads have a separate limit and still work on a busy
+# plugin. InfraKit v0.1.0 has no limit (G12).
 ACTS_MAX = 128
 READS_MAX = 64
-"""Concurrent calls per plugin. Actions can take half an hour, so reads have a separate limit and still work on a busy
-plugin. InfraKit v0.1.0 has no limit (G12)."""
 
 ON_LOOP_BYTES_MAX = 256 * KIB
 """Longer responses are decoded in a thread, so that the caller can still answer its own clients."""
@@ -86,9 +88,12 @@ DEADLINES = {
 
 
 class RpcClient:
-    """Calls one plugin. `locate` returns its current address, or raises.
+    """Calls one plugin, with a timeout for each method and a limit on concurrent calls.
 
-    It runs before each call, to find a restarted plugin. Connections to the old socket close after their last call.
+    `locate` returns the plugin's current address, or raises. It runs before each call, to find a restarted plugin.
+    Connections to the old socket close after their last call.
+
+    `fence` runs before each action, and raises if this server may no longer act as the leader.
     """
 
     def __init__(
@@ -104,7 +109,8 @@ class RpcClient:
         self._fence = fence
         self._connections: Connections | None = None
         self._ids = itertools.count(1)
-        self._slots = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
+        self._act_slots = asyncio.Semaphore(ACTS_MAX)
+        self._read_slots = asyncio.Semaphore(READS_MAX)
 
     @property
     def address(self) -> Address:
@@ -121,14 +127,18 @@ class RpcClient:
         """Calls a method. Raises RpcError for the plugin's errors, and UnavailableError without a valid response."""
         deadline = self._deadlines[method]
         body = encode_request(method, params, next(self._ids))
-        async with self._slots[deadline.act]:
+        slots = self._act_slots if deadline.act else self._read_slots
+        async with slots:
             if deadline.act:
                 self._fence()
-            answer = await self._posted(method, body, deadline.seconds)
+            answer = await self._post(method, body, deadline.seconds)
             return await without_blocking(answer, lambda: decoded(self.name, method, answer))
 
-    async def _posted(self, method: str, body: bytes, seconds: float) -> bytes:
-        """The response's body, whatever its content type. With JSON, the status is ignored (infrakit-compat.md 2.1)."""
+    async def _post(self, method: str, body: bytes, seconds: float) -> bytes:
+        """Posts a call, and returns the response's body, whatever its content type.
+
+        With JSON, the status is ignored (infrakit-compat.md 2.1).
+        """
         address = self._locate()
         try:
             async with asyncio.timeout(seconds):
@@ -160,6 +170,7 @@ async def without_blocking(answer: bytes, decode: Callable[[], T]) -> T:
 
 
 def _check(status: int, body: bytes, commas_max: int) -> None:
+    """Raises ValueError for a response with too many values, or with an error status and no JSON object."""
     if body.count(b",") > commas_max:
         raise ValueError(f"its answer has more than {commas_max} values")
     if status != 200 and not body.lstrip().startswith(b"{"):
@@ -167,7 +178,10 @@ def _check(status: int, body: bytes, commas_max: int) -> None:
 
 
 def decoded(name: str, method: str, body: bytes) -> RawJson:
-    """The result. Raises RpcError or UnavailableError. An invalid body is not quoted: Init may hold secrets."""
+    """Decodes a response's result, or raises RpcError or UnavailableError.
+
+    An invalid body is not quoted: an Init script in it may hold secrets.
+    """
     try:
         return decode_answer(body)
     except ValueError as error:
@@ -229,7 +243,10 @@ class Peer:
         return (await self._handshake()).traits
 
     def _check(self, interfaces: Interfaces, wanted: str) -> None:
-        """Ignores the version: later InfraKit versions renumber interfaces but stay compatible."""
+        """Raises NotFoundError unless the plugin has the interface and the sub-type.
+
+        The version is ignored: later InfraKit versions renumber interfaces but stay compatible.
+        """
         if wanted not in interfaces:
             raise NotFoundError(f"Plugin does not support interface {{{wanted} 0.1.0}}")
         kinds = interfaces[wanted]
@@ -238,6 +255,7 @@ class Peer:
             raise NotFoundError(f"Plugin not found: {self.name}; available: {there}")
 
     async def _handshake(self) -> Greeting:
+        """Returns the cached greeting if it is from the current socket, and otherwise asks for a new one."""
         mark = self.client.address.mark
         greeting = self._greeting
         if greeting is not None and greeting.mark == mark:
@@ -247,6 +265,7 @@ class Peer:
             greeting = self._greeting
             if greeting is not None and greeting.mark == mark:
                 return greeting
+            # A handshake failed while this caller waited for the lock.
             if self._failure is not None and self._failure is not before:
                 raise self._failure
             self._greeting = await self._ask_or_remember(mark)
@@ -269,7 +288,7 @@ class Peer:
         return await self._answer("Handshake.Hello", mark) or Greeting({}, mark)
 
     async def _answer(self, method: str, mark: tuple[int, ...]) -> Greeting | None:
-        """None if the plugin lacks the method."""
+        """Calls one handshake method. Returns None if the plugin lacks it."""
         try:
             answer = await self.client.call(method, rpc_messages.NOTHING)
         except RpcError:
@@ -283,8 +302,8 @@ class Peer:
 
 
 def _apis(answer: RawJson) -> Interfaces:
-    return {one.name: None for one in rpc_messages.read_implements(answer)}
+    return {interface.name: None for interface in rpc_messages.read_implements(answer)}
 
 
 def _objects(answer: RawJson) -> Interfaces:
-    return {one.name: frozenset(kinds) for one, kinds in rpc_messages.read_hello(answer).items()}
+    return {interface.name: frozenset(kinds) for interface, kinds in rpc_messages.read_hello(answer).items()}

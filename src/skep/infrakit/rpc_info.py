@@ -14,10 +14,15 @@ from skep.specs.go_json import list_of, object_of, string
 def api_info(interfaces: Mapping[Interface, Iterable[str]]) -> RawJson:
     """The document `/info/api.json` for these interfaces and the names of their methods."""
     examples = _examples()
-    named = {one: {"Name": string(one.name), "Version": string(one.version)} for one in interfaces}
+    named = {
+        interface: {"Name": string(interface.name), "Version": string(interface.version)} for interface in interfaces
+    }
     described = [
-        object_of(**named[one], Methods=list_of([_method(f"{one.name}.{name}", examples) for name in sorted(methods)]))
-        for one, methods in interfaces.items()
+        object_of(
+            **named[interface],
+            Methods=list_of([_method(f"{interface.name}.{name}", examples) for name in sorted(methods)]),
+        )
+        for interface, methods in interfaces.items()
     ]
     implements = list_of([object_of(**parts) for parts in named.values()])
     return object_of(Vendor=b"null", Implements=implements, Interfaces=list_of(described))

@@ -1,5 +1,7 @@
 """Encodes and decodes the parameters and results of InfraKit's methods (infrakit-compat.md 2.3, 2.4).
 
+A `*_params` or `*_result` function encodes a message, and the `read_*` function below it decodes that message.
+
 Parameters added by later InfraKit versions (`Type`, `Name`, `Context`, `Index`) are ignored, and missing fields get
 their zero value (2.6). All `read_*` functions raise GoDecodeError for a wrong type.
 """
@@ -68,14 +70,16 @@ class Interface:
         return f"{self.name}/{self.version}"
 
 
+# Traits are optional abilities that an instance plugin claims in its handshake. The names are those in skep/ports.py.
 STAYS_ON_HOST = "StaysOnHost"
 REPORTS_ADDRESSES = "ReportsAddresses"
-"""The traits of an instance plugin, as in ports.py."""
 
 
 def implements_result(interfaces: Sequence[Interface], traits: Sequence[str] = ()) -> RawJson:
     """The result of both `Implements` methods: `{"APIs":[{"Name":…,"Version":…}]}`. InfraKit ignores the traits."""
-    apis = list_of([object_of(Name=string(one.name), Version=string(one.version)) for one in interfaces])
+    apis = list_of(
+        [object_of(Name=string(interface.name), Version=string(interface.version)) for interface in interfaces]
+    )
     return object_of(APIs=apis, **dict.fromkeys(traits, b"true"))
 
 
@@ -88,7 +92,7 @@ def read_traits(result: RawJson) -> frozenset[str]:
 def read_implements(result: RawJson) -> tuple[Interface, ...]:
     """The interfaces that the plugin implements."""
     apis = items(fields(result, ("APIs",)).get("APIs"), "ImplementsResponse.APIs", "[]spi.InterfaceSpec")
-    return tuple(_interface(fields(one, ("Name", "Version"))) for one in apis)
+    return tuple(_interface(fields(entry, ("Name", "Version"))) for entry in apis)
 
 
 def _interface(found: Mapping[str, RawJson]) -> Interface:
@@ -98,7 +102,7 @@ def _interface(found: Mapping[str, RawJson]) -> Interface:
 def hello_result(interfaces: Sequence[Interface]) -> RawJson:
     """The result of `Handshake.Hello` (InfraKit master): one unnamed object per interface."""
     unnamed = RawJson(b'[{"Name":".","ProxyFor":""}]')
-    objects = b",".join(string(str(one)) + b":" + unnamed for one in interfaces)
+    objects = b",".join(string(str(interface)) + b":" + unnamed for interface in interfaces)
     return object_of(Objects=b"{" + objects + b"}")
 
 
@@ -116,12 +120,12 @@ def _named(name: str) -> Interface:
 
 def _object_names(raw: RawJson) -> tuple[str, ...]:
     objects = items(raw, "HelloResponse.Objects", "[]rpc.Object")
-    return tuple(text(fields(one, ("Name",)).get("Name")) for one in objects)
+    return tuple(text(fields(entry, ("Name",)).get("Name")) for entry in objects)
 
 
 def types_result(interfaces: Sequence[Interface]) -> RawJson:
     """The result of `Handshake.Types` (v0.5): interfaces without sub-types."""
-    return object_of(Types=b"{" + b",".join(string(str(one)) + b":[]" for one in interfaces) + b"}")
+    return object_of(Types=b"{" + b",".join(string(str(interface)) + b":[]" for interface in interfaces) + b"}")
 
 
 # --- IDs
@@ -198,9 +202,10 @@ def read_listing(params: RawJson) -> tuple[dict[str, str], bool]:
 def detailed_result(descriptions: Sequence[InstanceDescription], specs: Sequence[RawJson | None]) -> RawJson:
     """The result of `Instance.DescribeInstances` with properties: each machine's spec, or else its state."""
 
-    def detailed(one: InstanceDescription, spec: RawJson | None) -> bytes:
-        properties = spec or object_of(State=string(one.life.value), Detail=string(one.detail))
-        return b'%s,"Properties":%s}' % (description_to_wire(one)[:-1], properties)
+    def detailed(machine: InstanceDescription, spec: RawJson | None) -> bytes:
+        properties = spec or object_of(State=string(machine.life.value), Detail=string(machine.detail))
+        unclosed = description_to_wire(machine)[:-1]
+        return b'%s,"Properties":%s}' % (unclosed, properties)
 
     return object_of(Descriptions=list_of([detailed(*pair) for pair in zip(descriptions, specs, strict=True)]))
 
@@ -292,16 +297,17 @@ def healths_result(healths: Sequence[Health], error: str = "") -> RawJson:
     first, *others = map(numbers.__getitem__, healths)
     if not others:
         return health_result(healths[0])
-    return object_of(Health=first, Others=list_of(others), **({"Error": string(error)} if error else {}))
+    error_field = {"Error": string(error)} if error else {}
+    return object_of(Health=first, Others=list_of(others), **error_field)
 
 
 def read_healths(result: RawJson) -> list[MemberHealth]:
     """The inverse of `healths_result`."""
     found = fields(result, ("Health", "Others", "Error"))
-    told = (found.get("Health"), *items(found.get("Others"), "HealthyResponse.Others", "[]flavor.Health"))
+    raw_healths = (found.get("Health"), *items(found.get("Others"), "HealthyResponse.Others", "[]flavor.Health"))
     detail = shortened(text(found.get("Error"), "HealthyResponse.Error"), MESSAGE_MAX)
-    answers = {raw: MemberHealth(health_from_wire(raw), detail=detail) for raw in set(told)}
-    return [answers[raw] for raw in told]
+    answers = {raw: MemberHealth(health_from_wire(raw), detail=detail) for raw in set(raw_healths)}
+    return [answers[raw] for raw in raw_healths]
 
 
 # --- Group
@@ -341,13 +347,13 @@ def read_group_description(result: RawJson) -> GroupDescription:
 
 def groups_result(groups: Sequence[CommittedGroup]) -> RawJson:
     """The result of `Group.InspectGroups`. An empty list is sent as null."""
-    return object_of(Groups=list_of([group_to_wire(one) for one in groups]) if groups else NULL)
+    return object_of(Groups=list_of([group_to_wire(group) for group in groups]) if groups else NULL)
 
 
 def read_groups(result: RawJson) -> tuple[CommittedGroup, ...]:
     """The groups; empty for null."""
     groups = items(fields(result, ("Groups",)).get("Groups"), "InspectGroupsResponse.Groups", "[]group.Spec")
-    return tuple(group_from_wire(one) for one in groups)
+    return tuple(group_from_wire(group) for group in groups)
 
 
 def size_result(size: int) -> RawJson:
@@ -374,7 +380,7 @@ def read_set_size(params: RawJson) -> tuple[str, int]:
 
 def destroy_instances_params(group: str, instances: Sequence[str]) -> RawJson:
     """Parameters of `Group.DestroyInstances`."""
-    return object_of(ID=string(group), Instances=list_of([string(one) for one in instances]))
+    return object_of(ID=string(group), Instances=list_of([string(instance) for instance in instances]))
 
 
 def read_destroy_instances(params: RawJson) -> tuple[str, tuple[str, ...]]:

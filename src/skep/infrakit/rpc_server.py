@@ -71,21 +71,23 @@ def rpc_app(*services: Service) -> Application:
 
 
 def _handshakes(services: tuple[Service, ...]) -> tuple[Service, Service]:
-    """v0.1.0 asks `Plugin`, all later ones `Handshake`."""
-    first = [Interface(one.name, VERSION) for one in services]
-    later = [Interface(one.name, version) for one in services for version in one.implements]
-    hello = [Interface(one.name, one.hello) for one in services]
+    """The two services that tell clients which interfaces exist. v0.1.0 asks `Plugin`, all later ones `Handshake`."""
+    first = [Interface(service.name, VERSION) for service in services]
+    later = [Interface(service.name, version) for service in services for version in service.implements]
+    hello = [Interface(service.name, service.hello) for service in services]
     methods = {
         "Implements": _constant(implements_result(later)),
         "Hello": _constant(hello_result(hello)),
         "Types": _constant(types_result(later)),
     }
-    implements = implements_result(first, [trait for one in services for trait in one.traits])
+    implements = implements_result(first, [trait for service in services for trait in service.traits])
     plugin = Service("Plugin", (), "", {"Implements": _constant(implements)})
     return plugin, Service("Handshake", (), "", methods)
 
 
 def _constant(value: RawJson) -> Method[None]:
+    """A method that always returns `value`."""
+
     async def answer(params: None, who: str) -> RawJson:
         return value
 
@@ -93,12 +95,17 @@ def _constant(value: RawJson) -> Method[None]:
 
 
 class _App:
+    """Decodes JSON-RPC requests, and dispatches them to the services' methods."""
+
     def __init__(self, services: tuple[Service, ...]) -> None:
-        self._services = {one.name: one.methods for one in (*services, *_handshakes(services))}
-        self._interfaces = {Interface(one.name, one.hello): one.methods for one in services}
+        self._services = {service.name: service.methods for service in (*services, *_handshakes(services))}
+        self._interfaces = {Interface(service.name, service.hello): service.methods for service in services}
 
     def check(self, method: str, path: str, content_type: str) -> Response | None:
-        """A document of InfraKit master, or gorilla/rpc's response to a wrong method or content type, or None."""
+        """Answers the requests that are no JSON-RPC calls, and returns None for a call.
+
+        GET serves the documents of InfraKit master. A wrong method or content type gets gorilla/rpc's response.
+        """
         if method == "GET" and path == "/info/api.json":
             return _json(api_info(self._interfaces))
         if method == "GET" and path == "/info/functions.json":  # for Go templates
@@ -117,29 +124,32 @@ class _App:
         if body.count(b",") > COMMAS_MAX:
             return self.refusal(413, f"the request has more than {COMMAS_MAX} values")
         request = decode_request(body)
-        return _json(request.body if isinstance(request, Refusal) else await self._call(request, who))
+        if isinstance(request, Refusal):
+            return _json(request.body)
+        return _json(await self._call(request, who))
 
     async def _call(self, request: Request, who: str) -> bytes:
-        """The body to send; empty for a call that wants no answer."""
+        """Runs a call, and returns the body to send; empty for a call that wants no answer."""
         answer = await self._outcome(request, request.id or b"null", who)
         return b"" if request.id is None else answer
 
     async def _outcome(self, request: Request, id: bytes, who: str) -> bytes:
+        """Runs the method, and encodes its result or any exception as a response."""
         name = request.service_method
         try:
-            method = self._found(name)
+            method = self._find_method(name)
             return result(id, await method.answer(_read(method, request.params), who))
         except _RefusedError as fault:
             return error(id, fault.code, str(fault), fault.data)
         except SkepError as fault:
             log.debug("a call failed", method=name, error=type(fault).__name__)
-            return error(id, SERVER_ERROR, _words(fault))
+            return error(id, SERVER_ERROR, _one_line(fault))
         except asyncio.CancelledError:  # only shutdown cancels a call
             return error(id, SERVER_ERROR, STOPPING)
         except Exception as fault:  # the traceback is logged, never sent
             return error(id, SERVER_ERROR, _incident(fault, name))
 
-    def _found(self, name: str) -> AnyMethod:
+    def _find_method(self, name: str) -> AnyMethod:
         """Looks up a method. Raises _RefusedError with gorilla/rpc's text."""
         service, _, method = name.partition(".")
         if name.count(".") != 1:
@@ -152,6 +162,8 @@ class _App:
 
 
 class _RefusedError(Exception):
+    """A call that cannot be dispatched, with the code and data of its JSON-RPC error."""
+
     def __init__(self, code: int, words: str, data: RawJson = NULL) -> None:
         self.code = code
         self.data = data
@@ -167,10 +179,13 @@ def _read(method: Method[T], params: RawJson) -> T:
 
 
 def _read_either(method: Method[T], params: RawJson) -> T:
-    """Accepts an object, or an array that starts with one. Like Go, reports the error of the array attempt."""
+    """Decodes parameters from an object, or from an array that starts with one.
+
+    Like Go, it reports the error of the array attempt.
+    """
     if kind_of(params) == "array":
-        (first, *_) = (*items(params, "", "[1]interface {}"), NULL)
-        return method.read(first)
+        elements = items(params, "", "[1]interface {}")
+        return method.read(elements[0] if elements else NULL)
     try:
         return method.read(params)
     except GoTypeError as fault:
@@ -181,12 +196,13 @@ def _json(body: bytes, status: int = 200) -> Response:
     return Response(body, status, {"content-type": "application/json"})
 
 
-def _words(fault: SkepError) -> str:
+def _one_line(fault: SkepError) -> str:
     """The error on one line, because InfraKit's clients embed it in a line."""
     return "; ".join(map(str, fault.faults)) if isinstance(fault, InvalidError) else str(fault)
 
 
 def _incident(fault: Exception, method: str) -> str:
+    """Logs an unexpected exception under a random ID, and returns a message that names only the ID."""
     incident = secrets.token_hex(4)
     log.error("a call failed", incident=incident, method=method, exc_info=fault)
     return f"internal error (incident {incident}): a bug in skep; search the plugin's log for this ID"
@@ -196,7 +212,7 @@ def _incident(fault: Exception, method: str) -> str:
 
 
 def instance_methods(plugin: InstancePlugin) -> Service:
-    """The interface `Instance`."""
+    """Exposes an instance plugin as InfraKit's interface `Instance`."""
 
     async def validate(properties: RawJson, who: str) -> RawJson:
         if properties == NULL:
@@ -219,7 +235,7 @@ def instance_methods(plugin: InstancePlugin) -> Service:
         machines = await plugin.describe(tags)
         if not with_properties:
             return rpc_messages.descriptions_result(machines)
-        specs = [await plugin.spec_of(one.id) if can(plugin, KeepsSpecs) else None for one in machines]
+        specs = [await plugin.spec_of(machine.id) if can(plugin, KeepsSpecs) else None for machine in machines]
         return rpc_messages.detailed_result(machines, specs)
 
     methods: Mapping[str, AnyMethod] = {
@@ -232,11 +248,12 @@ def instance_methods(plugin: InstancePlugin) -> Service:
         rpc_messages.STAYS_ON_HOST: can(plugin, StaysOnHost),
         rpc_messages.REPORTS_ADDRESSES: can(plugin, ReportsAddresses),
     }
-    return Service("Instance", ("0.1.0", "0.3.0", "0.5.0"), "0.6.1", methods, tuple(filter(traits.get, traits)))
+    claimed = tuple(trait for trait, has_it in traits.items() if has_it)
+    return Service("Instance", ("0.1.0", "0.3.0", "0.5.0"), "0.6.1", methods, claimed)
 
 
 def flavor_methods(plugin: FlavorPlugin) -> Service:
-    """The interface `Flavor`."""
+    """Exposes a flavor as InfraKit's interface `Flavor`."""
 
     async def validate(asked: tuple[RawJson, Allocation], who: str) -> RawJson:
         await plugin.validate(*asked)
@@ -248,11 +265,13 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
     async def healthy(asked: tuple[RawJson, tuple[InstanceDescription, ...]], who: str) -> RawJson:
         properties, instances = asked
         try:
-            return rpc_messages.healths_result([one.health for one in await plugin.healthy(properties, instances)])
+            return rpc_messages.healths_result(
+                [member.health for member in await plugin.healthy(properties, instances)]
+            )
         except SkepError as fault:
             if len(instances) == 1:
                 raise
-            return rpc_messages.healths_result([Health.UNKNOWN] * len(instances), _words(fault))
+            return rpc_messages.healths_result([Health.UNKNOWN] * len(instances), _one_line(fault))
 
     async def drain(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
         properties, instance = asked
@@ -269,11 +288,11 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
 
 
 async def _advance(phase: Phase) -> None:
-    """Progress is not recorded for a remote caller, so a repeated drain starts over."""
+    """Discards a drain's progress. It is not recorded for a remote caller, so a repeated drain starts over."""
 
 
 def group_methods(plugin: GroupPlugin) -> Service:
-    """The interface `Group`."""
+    """Exposes a group plugin as InfraKit's interface `Group`."""
 
     async def commit(asked: tuple[CommittedGroup, bool], who: str) -> RawJson:
         group, pretend = asked

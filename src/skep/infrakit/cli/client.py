@@ -18,10 +18,11 @@ from skep.system import discovery, folders
 from skep.system.blocking_http import Request, ResponseError, exchange
 
 CONNECT_S = 10.0
-"""Detects a dead host. Calls have no timeout, because creating a machine can take long."""
+"""Timeout for connecting, which detects a dead host. Calls have no timeout, because creating a machine can take long.
+"""
 
 HANDSHAKE_S = 15.0
-"""Plugins answer a handshake from memory, so a slower one is stopped or hung."""
+"""Timeout of a handshake. Plugins answer it from memory, so a slower one is stopped or hung."""
 
 HANDSHAKES = ("Plugin.Implements", "Handshake.Implements", "Handshake.Hello")
 """One method for each generation of InfraKit, oldest first."""
@@ -53,7 +54,7 @@ class Plugin:
         self._part = part
 
     def shake_hands(self) -> None:
-        """Raise Failure unless the plugin responds and supports the interface."""
+        """Raise FatalError unless the plugin responds and supports the interface."""
         method, interfaces = self._client.handshake(HANDSHAKE_S)
         versions = {CLIENT_VERSION} if method == HANDSHAKES[0] else VERSIONS[self._interface]
         offered = [version for name, version in interfaces if name == self._interface]
@@ -67,19 +68,21 @@ class Plugin:
     def call(self, method: str, *params: tuple[str, str]) -> dict[str, str]:
         """Call a method of the interface with (name, JSON) pairs. Return the result's raw fields by lower-case name."""
         if self._part:
-            params = (*params, ("Name" if self._interface == "Group" else "Type", string(self._part)))
+            selector = "Name" if self._interface == "Group" else "Type"
+            params = (*params, (selector, string(self._part)))
         method = f"{self._interface}.{method}"
-        result = self._client.call(method, f"{{{','.join(f'{string(name)}:{value}' for name, value in params)}}}")
+        pairs = ",".join(f"{string(name)}:{value}" for name, value in params)
+        result = self._client.call(method, f"{{{pairs}}}")
         if not isinstance(read(result), dict):
             raise FatalError(f"{self._client.name} did not return an object for {method}")
         return members(result)
 
 
 class BlockingClient:
-    """Makes one connection per call. A Failure of the connection has the original error as its cause.
+    """Calls one plugin, with a new connection for each call.
 
-    Without `connect_s`, it waits for a local plugin whose backlog is full. `pid` is the process that accepted the last
-    connection, or 0 if unknown.
+    The FatalError of a failed connection has the original error as its cause. Without `connect_s`, the client waits
+    for a local plugin whose backlog is full. `pid` is the process that accepted the last connection, or 0 if unknown.
     """
 
     def __init__(self, name: str, address: str, log: Log, connect_s: float | None = None) -> None:
@@ -98,12 +101,15 @@ class BlockingClient:
             except PluginCallError:
                 continue
             rows = apis if isinstance(apis, list) else []
-            return method, [(text(field(one, "Name")), text(field(one, "Version"))) for one in rows]
+            return method, [(text(field(row, "Name")), text(field(row, "Version"))) for row in rows]
         objects = field(read(self.call(hello, "{}", timeout_s)), "Objects")
-        return hello, [name.partition("/")[::2] for name in sorted(objects)] if isinstance(objects, dict) else []
+        if not isinstance(objects, dict):
+            return hello, []
+        keys = (key.partition("/") for key in sorted(objects))
+        return hello, [(name, version) for name, _, version in keys]
 
     def call(self, method: str, params: str, timeout_s: float | None = None) -> str:
-        """Return the result as JSON text."""
+        """Call a method, and return its result as JSON text."""
         number = secrets.randbits(63)
         body = f'{{"jsonrpc":"2.0","method":{string(method)},"params":{params},"id":{number}}}'
         began_s = monotonic()
@@ -139,9 +145,8 @@ class BlockingClient:
         try:
             connection.settimeout(self._connect_s)
             connection.connect(address)
-            self.pid = int.from_bytes(
-                connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)[:4], sys.byteorder
-            )
+            peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)  # struct ucred: pid, uid, gid
+            self.pid = int.from_bytes(peer[:4], sys.byteorder)
             return connection
         except (ConnectionRefusedError, FileNotFoundError) as error:
             connection.close()
@@ -173,7 +178,7 @@ def field(value: Any, name: str) -> Any:
         return None
     if name in value:
         return value[name]
-    return next((one for key, one in value.items() if key.lower() == name.lower()), None)
+    return next((item for key, item in value.items() if key.lower() == name.lower()), None)
 
 
 def text(value: Any) -> str:
@@ -195,7 +200,7 @@ def plugins_folder() -> Path:
 
 
 def find(name: str, interface: str, log: Log) -> Plugin:
-    """Find the plugin `NAME` or `NAME/PART`, or raise Failure."""
+    """Find the plugin `NAME` or `NAME/PART`, or raise FatalError."""
     lookup, _, part = name.partition("/")
     found = discovery.find_plugin(plugins_folder(), lookup) if lookup and "\0" not in name else None
     if found is None:
@@ -221,7 +226,7 @@ def list_plugins(log: Log) -> list[discovery.Endpoint]:
 
 
 def _connect_tcp(name: str, address: str, timeout_s: float) -> socket.socket:
-    """Connect to `tcp://host:port`, or raise Failure."""
+    """Connect to `tcp://host:port`, or raise FatalError."""
     host, has_port, port = address.partition("://")[2].partition("/")[0].rpartition(":")
     if not has_port or not port.isdigit():
         raise FatalError(f"{name} has the invalid address {address}: expected tcp://host:port")

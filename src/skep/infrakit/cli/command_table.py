@@ -13,7 +13,8 @@ def _number(text: str, kind: str, signed: bool) -> int:
     try:
         if not text.isascii() or text != text.strip() or (not signed and text[:1] in "+-"):
             raise ValueError
-        return int(text, 0 if text.lstrip("+-")[:2].lower() in {"0x", "0o", "0b"} else 10)
+        has_base_prefix = text.lstrip("+-")[:2].lower() in {"0x", "0o", "0b"}
+        return int(text, 0 if has_base_prefix else 10)
     except ValueError:
         raise ValueError(f'strconv.{kind}: parsing "{text}": invalid syntax') from None
 
@@ -51,6 +52,7 @@ CONVERSIONS: dict[str, Callable[[str], Any]] = {
     "uint": unsigned,
     "stringSlice": split,
 }
+"""The parser of a flag's value, by pflag's type name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ class Call:
 
     def tags(self) -> dict[str, str]:
         """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
-        parts = [one.partition("=") for one in self.flags["tags"]]
+        parts = [tag.partition("=") for tag in self.flags["tags"]]
         if any(not name for name, _, _ in parts):
             raise FatalError("--tags: each tag needs a name")
         return {name: value for name, _, value in parts}
@@ -41,7 +41,7 @@ NO_LOGICAL_ID = "  -   "
 
 def instances(descriptions: str, quiet: bool) -> list[str]:
     """Format a JSON array of instance descriptions as a table."""
-    rows = [_row(one) for one in read(descriptions) or ()]
+    rows = [_row(description) for description in read(descriptions) or ()]
     return rows if quiet else [_columns("ID", "LOGICAL", "TAGS"), *rows]
 
 
@@ -119,7 +119,8 @@ def group_ls(call: Call) -> None:
     if call.flags["json"]:
         say(indented(f"[{','.join(map(string, groups))}]", "", "  "))
         return
-    say(*([] if call.flags["quiet"] else ["ID"]), *map(escaped, groups))
+    header = [] if call.flags["quiet"] else ["ID"]
+    say(*header, *map(escaped, groups))
 
 
 def _call_for_group(call: Call, method: str) -> dict[str, str]:
@@ -170,7 +171,7 @@ def _properties(call: Call) -> tuple[str, str]:
 
 
 def _allocation(call: Call) -> tuple[str, str]:
-    """Absent logical IDs are sent as an empty list, not as null (infrakit-compat.md 2.4)."""
+    """The parameter `Allocation`. Absent logical IDs are an empty list, not null (infrakit-compat.md 2.4)."""
     names = ",".join(map(string, call.flags["logical-ids"]))
     return "Allocation", f'{{"Size":{call.flags["size"]},"LogicalIDs":[{names}]}}'
 
@@ -228,11 +229,11 @@ def plugin_ls(call: Call) -> None:
     """List the plugins in the directory without contacting them."""
     found = list_plugins(call.log)
     if call.flags["json"]:
-        rows = [f'{{"Name":{string(one.name)},"Listen":{string(one.address)}}}' for one in found]
+        rows = [f'{{"Name":{string(plugin.name)},"Listen":{string(plugin.address)}}}' for plugin in found]
         say(indented(f"[{','.join(rows)}]", "", "  "))
         return
     header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
-    say(*header, *(f"{escaped(one.name):<20}\t{escaped(one.address)}" for one in found))
+    say(*header, *(f"{escaped(plugin.name):<20}\t{escaped(plugin.address)}" for plugin in found))
 
 
 def version(_: Call) -> None:

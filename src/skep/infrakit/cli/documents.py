@@ -38,16 +38,18 @@ def read_document(name: str) -> str:
 
 
 def _as_json(text: str, name: str) -> str:
+    """Return JSON as it is, and convert YAML. Text that does not look like YAML keeps its JSON error."""
     try:
         read(text)
         return text
     except FatalError:
         suffix = Path(name).suffix.lower()
-        if suffix not in YAML_SUFFIXES and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
+        looks_like_json = suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}
+        if suffix not in YAML_SUFFIXES and looks_like_json:
             raise
 
         found = json_of_yaml(text)
-        if suffix not in YAML_SUFFIXES and found[0] not in "{[":
+        if suffix not in YAML_SUFFIXES and found[0] not in "{[":  # almost any text is a valid YAML scalar
             raise
         return found
 
@@ -129,7 +131,10 @@ def _text(raw: str, kind: str, field: str) -> str:
 
 
 def _text_of(value: Any, kind: str, field: str) -> str:
-    """Absent and null are empty, as in Go."""
+    """Check that the value is a string. Absent and null are empty, as in Go.
+
+    `kind` and `field` are Go's type and field, for the error.
+    """
     if value is not None and (not isinstance(value, str) or isinstance(value, Number)):
         raise _mismatch(value, kind, field)
     return value or ""
@@ -144,7 +149,9 @@ def _kind(value: Any) -> str:
         return "number"
     if isinstance(value, bool):
         return "bool"
-    return "object" if isinstance(value, dict) else "array" if isinstance(value, list) else "string"
+    if isinstance(value, dict):
+        return "object"
+    return "array" if isinstance(value, list) else "string"
 
 
 # --- YAML to JSON
@@ -166,11 +173,13 @@ def json_of_yaml(text: str) -> str:
         return _Writer().write(YAML(typ="safe", pure=True).compose(text))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        if mark and is_next_to(text, line := no_break_line(text), mark.line + 1):
-            raise FatalError(f"yaml: line {line}: {REPLACE_SPACE}") from error
-        raise FatalError(
-            f"yaml: {f'line {mark.line + 1}: ' if mark else ''}{error.problem or error.context}"
-        ) from error
+        where = ""
+        if mark:
+            line = no_break_line(text)
+            if is_next_to(text, line, mark.line + 1):
+                raise FatalError(f"yaml: line {line}: {REPLACE_SPACE}") from error
+            where = f"line {mark.line + 1}: "
+        raise FatalError(f"yaml: {where}{error.problem or error.context}") from error
     except YAMLError as error:
         raise FatalError(f"yaml: {error}") from error
     except RecursionError as error:
@@ -191,7 +200,9 @@ class _Writer:
             return "null"
         if isinstance(node, MappingNode):
             return f"{{{','.join(f'{_name(name)}:{self.write(value)}' for name, value in node.value)}}}"
-        return f"[{','.join(map(self.write, node.value))}]" if isinstance(node, SequenceNode) else _scalar(node)
+        if isinstance(node, SequenceNode):
+            return f"[{','.join(map(self.write, node.value))}]"
+        return _scalar(node)
 
 
 def _name(node: Node) -> str:
@@ -201,6 +212,7 @@ def _name(node: Node) -> str:
 
 
 def _written(node: Node) -> str:
+    """The text of a scalar. Raises FatalError if it is unquoted and has a misplaced no-break space."""
     if isinstance(node, ScalarNode) and node.style is None and has_misplaced_space(node.value):
         raise _fault(node, REPLACE_OR_QUOTE)
     return str(node.value)
@@ -227,6 +239,7 @@ def _is_number(text: str) -> bool:
 
 
 def _number(node: Node, tag: str, value: str) -> str:
+    """Respell a YAML number that is not valid JSON, such as `0x1F` or `1_000`."""
     try:
         if tag == "int":
             return str(int(value, 10 if value.lstrip("+-").isdigit() else 0))

@@ -45,13 +45,16 @@ def _commands(path: tuple[str, ...]) -> str:
 
 def _flag_section(title: str, flags: Iterable[Flag]) -> str:
     rows = [(_spelled(flag), _meaning(flag)) for flag in sorted(flags, key=lambda flag: flag.name)]
-    width = max((len(spelled) for spelled, _ in rows), default=0)
-    return f"{title}:\n" + "".join(f"{spelled:<{width}}   {meaning}\n" for spelled, meaning in rows) if rows else ""
+    if not rows:
+        return ""
+    width = max(len(spelled) for spelled, _ in rows)
+    return f"{title}:\n" + "".join(f"{spelled:<{width}}   {meaning}\n" for spelled, meaning in rows)
 
 
 def _spelled(flag: Flag) -> str:
     short = f"-{flag.short}, " if flag.short else "    "
-    return f"  {short}--{flag.name}{f' {flag.kind}' if flag.kind else ''}"
+    kind = f" {flag.kind}" if flag.kind else ""
+    return f"  {short}--{flag.name}{kind}"
 
 
 def _meaning(flag: Flag) -> str:

@@ -33,8 +33,8 @@ _scan = JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse
 def read(text: str) -> Any:
     """Parse JSON, with each number as a Number. Raises FatalError with Go's text."""
     with suppress(ValueError, RecursionError):
-        value, end = _scan(text, _white(text, 0))
-        if _white(text, end) == len(text):
+        value, end = _scan(text, _skip_white(text, 0))
+        if _skip_white(text, end) == len(text):
             return value
     raise FatalError(syntax_error(text) or "exceeded max depth")
 
@@ -42,30 +42,34 @@ def read(text: str) -> Any:
 def members(text: str) -> dict[str, str]:
     """The raw values of a valid JSON object by lower-case name. As in Go, the last duplicate wins."""
     found = {}
-    at = _white(text, 0) + 1
-    while text[at := _white(text, at)] != "}":
+    at = _skip_white(text, 0) + 1
+    while text[at := _skip_white(text, at)] != "}":
         name, at = _scan(text, at)
-        at = _white(text, _white(text, at) + 1)
+        colon = _skip_white(text, at)
+        at = _skip_white(text, colon + 1)
         _, end = _scan(text, at)
         found[name.lower()] = text[at:end]
-        at = _white(text, end)
-        at += text[at] == ","
+        at = _skip_white(text, end)
+        if text[at] == ",":
+            at += 1
     return found
 
 
 def elements(text: str) -> list[str]:
     """The raw elements of a valid JSON array."""
     found = []
-    at = _white(text, 0) + 1
-    while text[at := _white(text, at)] != "]":
+    at = _skip_white(text, 0) + 1
+    while text[at := _skip_white(text, at)] != "]":
         _, end = _scan(text, at)
         found.append(text[at:end])
-        at = _white(text, end)
-        at += text[at] == ","
+        at = _skip_white(text, end)
+        if text[at] == ",":
+            at += 1
     return found
 
 
-def _white(text: str, at: int) -> int:
+def _skip_white(text: str, at: int) -> int:
+    """The position of the first character from `at` on that is not white space."""
     while text[at : at + 1] in WHITE and at < len(text):
         at += 1
     return at
@@ -76,12 +80,12 @@ def string(text: str) -> str:
     return f'"{"".join(map(_character, text))}"'
 
 
-def _character(one: str) -> str:
-    if one in ESCAPES or one in HTML:
-        return ESCAPES.get(one) or HTML[one]
-    if "\ud800" <= one <= "\udfff":
+def _character(char: str) -> str:
+    if char in ESCAPES or char in HTML:
+        return ESCAPES.get(char) or HTML[char]
+    if "\ud800" <= char <= "\udfff":
         return "\ufffd"
-    return one if one >= " " else f"\\u{ord(one):04x}"
+    return char if char >= " " else f"\\u{ord(char):04x}"
 
 
 def strings(given: dict[str, str]) -> str:
@@ -95,15 +99,18 @@ def compact(text: str) -> str:
 
 
 def indented(text: str, prefix: str, step: str) -> str:
-    """As Go's MarshalIndent: `prefix` begins each line but the first."""
+    """Indent JSON as Go's MarshalIndent does: `prefix` begins each line but the first."""
     written: list[str] = []
     depth = 0
     last = ""
     for token in _tokens(text):
         opened = last in {"{", "["}
         closes = token in {"}", "]"}
-        depth += opened - closes
-        if last == "," or opened != closes:
+        if opened:
+            depth += 1
+        if closes:
+            depth -= 1
+        if last == "," or opened != closes:  # an empty object or array stays on one line
             written.append(f"\n{prefix}{step * depth}")
         written.append(": " if token == ":" else token)
         last = token
@@ -113,12 +120,17 @@ def indented(text: str, prefix: str, step: str) -> str:
 def _tokens(text: str) -> Iterator[str]:
     at = 0
     while at < len(text):
-        one = text[at]
-        if one in WHITE:
+        char = text[at]
+        if char in WHITE:
             at += 1
             continue
-        end = at + 1 if one in "{}[],:" else _string_end(text, at) if one == '"' else _scalar_end(text, at)
-        yield _without_html(text[at:end]) if one == '"' else text[at:end]
+        if char in "{}[],:":
+            end = at + 1
+        elif char == '"':
+            end = _string_end(text, at)
+        else:
+            end = _scalar_end(text, at)
+        yield _without_html(text[at:end]) if char == '"' else text[at:end]
         at = end
 
 
@@ -134,14 +146,14 @@ def _string_end(text: str, at: int) -> int:
         before = at
         while text[before - 1] == "\\":
             before -= 1
-        if (at - before) % 2 == 0:
+        if (at - before) % 2 == 0:  # an odd number of backslashes escapes the quote
             return at + 1
 
 
 def _without_html(token: str) -> str:
-    for one, escape in HTML.items():
-        if one in token:
-            token = token.replace(one, escape)
+    for char, escape in HTML.items():
+        if char in token:
+            token = token.replace(char, escape)
     return token
 
 
@@ -175,7 +187,7 @@ def syntax_error(text: str) -> str:
 
 
 class _Scan:
-    """Scans bytes, because Go's errors name the unexpected byte."""
+    """A JSON scanner that only finds the first syntax error. It reads bytes, because Go's errors name a byte."""
 
     def __init__(self, raw: bytes) -> None:
         self.raw = raw
@@ -185,6 +197,7 @@ class _Scan:
         raise _GoSyntaxError(f"invalid character {_shown(self.look())} {where}")
 
     def look(self) -> int:
+        """Peek at the next byte, which must exist."""
         if self.position >= len(self.raw):
             raise _GoSyntaxError("unexpected end of JSON input")
         return self.raw[self.position]
@@ -199,6 +212,7 @@ class _Scan:
         return self.look()
 
     def step(self, allowed: bytes, where: str) -> int:
+        """Consume and return the next byte, which must be allowed."""
         found = self.look()
         if found not in allowed:
             self.fail(where)
@@ -220,13 +234,14 @@ class _Scan:
         else:
             self.fail(VALUE)
 
-    def _many(self, end: int, one: Callable[[], None], where: str) -> None:
+    def _many(self, end: int, scan_item: Callable[[], None], where: str) -> None:
+        """Scan an object or array up to the byte `end`, with `scan_item` for each of its items."""
         self.position += 1
         if self.next() == end:
             self.position += 1
             return
         while True:
-            one()
+            scan_item()
             self.next()
             if self.step(bytes((ord(","), end)), where) == end:
                 return
@@ -258,8 +273,8 @@ class _Scan:
 
     def _literal(self, word: bytes) -> None:
         self.position += 1
-        for one in word[1:]:
-            self.step(bytes((one,)), f"in literal {word.decode()} (expecting {_shown(one)})")
+        for byte in word[1:]:
+            self.step(bytes((byte,)), f"in literal {word.decode()} (expecting {_shown(byte)})")
 
     def _number(self) -> None:
         if self.look() == ord("-"):
@@ -281,7 +296,8 @@ class _Scan:
     def _follows(self, allowed: bytes) -> bool:
         """Consume the next byte if it is allowed."""
         found = self.position < len(self.raw) and self.raw[self.position] in allowed
-        self.position += found
+        if found:
+            self.position += 1
         return found
 
 

@@ -49,12 +49,13 @@ class Log:
         self._write(WARNING, message)
 
     def debug(self, message: str) -> None:
-        """Never log RPC bodies: they may contain join tokens."""
+        """Write a debug line. Never log RPC bodies: they may contain join tokens."""
         self._write(DEBUG, message)
 
     def _write(self, level: int, message: str) -> None:
         if level <= self.level:
-            sys.stderr.write((_for_terminals if sys.stderr.isatty() else _for_files)(level, message))
+            format_line = _for_terminals if sys.stderr.isatty() else _for_files
+            sys.stderr.write(format_line(level, message))
 
 
 def _for_files(level: int, message: str) -> str:
@@ -66,7 +67,7 @@ def _for_terminals(level: int, message: str) -> str:
     name = NAMES[level][:4].upper()
     if not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb":
         name = f"\x1b[{COLOURS[level]}m{name}\x1b[0m"
-    shown = "".join(one if one.isprintable() or one == "\n" else " " for one in message)
+    shown = "".join(char if char.isprintable() or char == "\n" else " " for char in message)
     return f"{name}[0000] {shown:<44} \n"
 
 
@@ -88,13 +89,18 @@ def escaped(text: str) -> str:
     """A plugin's text with its control characters escaped, so that it cannot add rows or command a terminal."""
     if text.isprintable():
         return text
-    return "".join(_character(one) if one < " " or "\x7f" <= one <= "\x9f" or one in LAYOUT else one for one in text)
+    return "".join(_character(char) if _is_control(char) else char for char in text)
 
 
-def _character(one: str) -> str:
-    if one in ESCAPES or one.isprintable():
-        return ESCAPES.get(one, one)
-    number = ord(one)
+def _is_control(char: str) -> bool:
+    return char < " " or "\x7f" <= char <= "\x9f" or char in LAYOUT
+
+
+def _character(char: str) -> str:
+    """Escape one character as Go's %q does."""
+    if char in ESCAPES or char.isprintable():
+        return ESCAPES.get(char, char)
+    number = ord(char)
     if number < 0x80:
         return f"\\x{number:02x}"
     return f"\\u{number:04x}" if number < 0x10000 else f"\\U{number:08x}"
@@ -104,13 +110,13 @@ def _character(one: str) -> str:
 
 
 class FatalError(SkepError):
-    """Printed as a fatal log line. The command exits 1."""
+    """An error that is printed as a fatal log line. The command exits 1."""
 
 
 def say(*lines: str) -> None:
     """Print lines. On a terminal, control characters other than tab and newline become spaces."""
     if sys.stdout.isatty():
-        lines = tuple("".join(one if one.isprintable() or one in "\t\n" else " " for one in line) for line in lines)
+        lines = tuple("".join(char if char.isprintable() or char in "\t\n" else " " for char in line) for line in lines)
     _printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
 
 
@@ -120,6 +126,7 @@ def flush() -> None:
 
 
 def _printing(act: Callable[[], None]) -> None:
+    """Run a write to stdout, and turn any failure but a broken pipe into FatalError."""
     try:
         act()
     except BrokenPipeError:

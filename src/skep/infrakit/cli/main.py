@@ -35,6 +35,7 @@ def _replace_closed_streams() -> None:
 
 
 def _run(words: list[str]) -> int:
+    """Run the command, report any error, and return the exit code."""
     log = Log()
     try:
         code = _dispatch(words, log)

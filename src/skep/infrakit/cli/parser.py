@@ -57,7 +57,12 @@ def _split_flags(words: list[str]) -> tuple[list[str], list[tuple[str, str, str]
         else:
             for spelled, name, value in _flags(word, known):
                 kind = known[name]
-                text = value if value is not None else _next(spelled, rest) if kind else "true"
+                if value is not None:
+                    text = value
+                elif kind:
+                    text = _next(spelled, rest)
+                else:  # a switch takes no value
+                    text = "true"
                 given.append((spelled, name, text))
     return texts, given
 
@@ -70,19 +75,22 @@ def _next(spelled: str, rest: Any) -> str:
 
 
 def _flags(word: str, known: dict[str, str]) -> list[tuple[str, str, str | None]]:
-    """`--name`, `--name=value`, or the switches behind one `-`."""
-    spelled, has, value = word.partition("=")
+    """Split a word into its flags: `--name`, `--name=value`, or the switches behind one `-`.
+
+    Each is (spelling, name, value). The value is None if the word has none.
+    """
+    spelled, equals, value = word.partition("=")
     if word[:2] == "--":
         name = spelled[2:]
         if name not in known or len(name) < 2:
             raise FatalError(_unknown(spelled))
-        return [(spelled, name, value if has else None)]
+        return [(spelled, name, value if equals else None)]
     found: list[tuple[str, str, str | None]] = []
-    for one in spelled[1:]:
-        if one not in SHORT:
-            raise FatalError(f"unknown shorthand flag: '{one}' in {word}")
-        found.append((f"'{one}' in {word}", SHORT[one], None))
-    if has and found:
+    for letter in spelled[1:]:
+        if letter not in SHORT:
+            raise FatalError(f"unknown shorthand flag: '{letter}' in {word}")
+        found.append((f"'{letter}' in {word}", SHORT[letter], None))
+    if equals and found:  # the value belongs to the last switch
         found[-1] = (*found[-1][:2], value)
     return found
 

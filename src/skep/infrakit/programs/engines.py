@@ -1,4 +1,4 @@
-"""The Docker Engines of a program."""
+"""Opens the connections of a program to Docker Engines."""
 
 import os
 from collections.abc import Mapping
@@ -13,7 +13,10 @@ from skep.system.folders import home_or_root
 def open_engines(
     stack: AsyncExitStack, tls: Mapping[str, TlsFiles], default_tls: TlsFiles | None = None
 ) -> DockerEngines:
-    """`tls` has files by endpoint, and `default_tls` those for all other endpoints. `stack` closes the engines."""
+    """Creates the program's pool of engines, which `stack` closes.
+
+    `tls` has files by endpoint, and `default_tls` those for all other endpoints.
+    """
     engines = DockerEngines(access=Access(tls, docker_folder(os.environ, home_or_root()), default_tls=default_tls))
     stack.push_async_callback(engines.close)
     return engines

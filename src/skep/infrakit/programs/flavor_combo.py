@@ -1,4 +1,7 @@
-"""`infrakit-flavor-combo`: several flavors on the same machines, found by their sockets (infrakit-compat.md 4.4)."""
+"""The program `infrakit-flavor-combo`, which applies several flavors to the same machines.
+
+It finds them by their sockets (infrakit-compat.md 4.4).
+"""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""`infrakit-flavor-swarm`: makes machines initialise or join a Swarm (infrakit-compat.md 1.1, 4.1)."""
+"""The program `infrakit-flavor-swarm`: makes machines initialise or join a Swarm (infrakit-compat.md 1.1, 4.1)."""
 
 import asyncio
 import os
@@ -61,8 +61,8 @@ def main(
         engines = open_engines(stack, {}, default_tls=files)  # for every endpoint: managers are discovered at run time
         for host in hosts:
             engines.engine(host)  # reject an invalid endpoint at startup
-        seen = SwarmIdFile((state_dir or state_folder(usual, plugins_folder(os.environ))) / "swarm")
-        cluster = HostCluster(engines, hosts, clock, bootstrap, seen)
+        folder = state_dir or state_folder(usual, plugins_folder(os.environ))
+        cluster = HostCluster(engines, hosts, clock, bootstrap, SwarmIdFile(folder / "swarm"))
         flavor = SwarmFlavor(cluster, engines, clock, fetch=UrlFetch(), lenient=True)
         return rpc_app(flavor_methods(flavor))
 

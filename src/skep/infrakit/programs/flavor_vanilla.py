@@ -1,4 +1,4 @@
-"""`infrakit-flavor-vanilla`: init scripts, tags and attachments as written (infrakit-compat.md 1.1, 4.2)."""
+"""The program `infrakit-flavor-vanilla`: adds Init, tags and attachments as written (infrakit-compat.md 1.1, 4.2)."""
 
 import asyncio
 from contextlib import AsyncExitStack

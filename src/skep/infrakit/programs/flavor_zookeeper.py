@@ -1,4 +1,4 @@
-"""`infrakit-flavor-zookeeper`: members of an Apache ZooKeeper ensemble (infrakit-compat.md 1.1, 4.3)."""
+"""The program `infrakit-flavor-zookeeper`: sets up an Apache ZooKeeper ensemble (infrakit-compat.md 1.1, 4.3)."""
 
 import asyncio
 from contextlib import AsyncExitStack

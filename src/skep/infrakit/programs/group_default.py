@@ -1,4 +1,4 @@
-"""`infrakit-group-default`: skep's control plane as a group plugin (infrakit-compat.md 1.1, 3).
+"""The program `infrakit-group-default`: skep's control plane as a group plugin (infrakit-compat.md 1.1, 3).
 
 It uses the plugins in the plugin directory and needs no Docker Engine. It stores its groups across restarts, unless it
 runs as `group-stateless` behind a manager (infrakit-compat.md 3.9).
@@ -103,12 +103,16 @@ def main(
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
-        folder = usual and (state_dir or state_folder(usual, plugins_folder(os.environ)))
-        kept: Store = SqliteStore(folder / "skep.db") if folder else MemoryStore()
+        kept: Store
+        if usual is None:
+            kept = MemoryStore()
+        else:
+            folder = state_dir or state_folder(usual, plugins_folder(os.environ))
+            kept = SqliteStore(folder / "skep.db")
         stack.push_async_callback(kept.close)
         plugins = PluginFolder(plugins_folder(os.environ))
         stack.push_async_callback(plugins.close)
-        core = ControlPlane(_world(kept, plugins, clock), options)
+        core = ControlPlane(_dependencies(kept, plugins, clock), options)
         await stack.enter_async_context(_running(core, f"{name} {os.getpid()}"))
         return rpc_app(group_methods(CommittedGroups(core, plugins, clock)))
 
@@ -119,7 +123,8 @@ def _options(poll_s: float, parallel: int) -> Options:
     return replace(Options(overview=False), poll_s=poll_s, burst=parallel, limits=replace(Limits(), parallel=parallel))
 
 
-def _world(store: Store, plugins: Plugins, clock: Clock) -> Dependencies:
+def _dependencies(store: Store, plugins: Plugins, clock: Clock) -> Dependencies:
+    """The dependencies of a control plane that has only groups: no engines, clusters or secrets."""
     wakeups = Wakeups()
     engines = NoEngines()
     static = StaticClusters((), engines, clock, wakeups.cluster_changed)

@@ -1,4 +1,4 @@
-"""`infrakit-instance-cloud`: machines of Amazon, Google, Azure, DigitalOcean and OpenStack."""
+"""The program `infrakit-instance-cloud`: creates machines on Amazon, Google, Azure, DigitalOcean and OpenStack."""
 
 import asyncio
 import os

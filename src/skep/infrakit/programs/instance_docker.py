@@ -1,4 +1,7 @@
-"""`infrakit-instance-docker`: a machine is a container with an Engine of its own (infrakit-compat.md 1.1, 5.4)."""
+"""The program `infrakit-instance-docker`, whose machines are containers with an Engine of their own.
+
+See infrakit-compat.md 1.1 and 5.4.
+"""
 
 import asyncio
 import os
@@ -45,6 +48,7 @@ def main(name: str, log: int, host: str, controller: str, state_dir: Path | None
 
 
 async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller: str, image: str) -> DockerInstances:
+    """Connects to the host's engine and builds the plugin. Raises if another state directory owns its machines."""
     home = home_or_root()
     clock = SystemClock()
     endpoint = find_engine(host, os.environ, home, folder)

@@ -1,4 +1,4 @@
-"""`infrakit-instance-file`: a machine is a file, and nothing runs (infrakit-compat.md 1.1, 5.2)."""
+"""The program `infrakit-instance-file`: a machine is a file, and nothing runs (infrakit-compat.md 1.1, 5.2)."""
 
 import asyncio
 from contextlib import AsyncExitStack

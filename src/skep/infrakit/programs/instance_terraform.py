@@ -1,4 +1,7 @@
-"""`infrakit-instance-terraform`: a machine is a resource of Terraform or OpenTofu (infrakit-compat.md 1.1, 5.3)."""
+"""The program `infrakit-instance-terraform`, whose machines are resources of Terraform or OpenTofu.
+
+See infrakit-compat.md 1.1 and 5.3.
+"""
 
 import asyncio
 import os
@@ -36,13 +39,13 @@ def main(name: str, log: int, folder: Path | None, program: str) -> None:
             await TerraformFolder(place, SystemClock()).migrate_from(Path(temporary_folder()))
         plugin = TerraformInstances(place, path, os.environ, SystemClock(), lenient=True)
         finishing = asyncio.create_task(plugin.finish(), name="finish")
-        stack.push_async_callback(_ended, finishing)
+        stack.push_async_callback(_cancel, finishing)
         return rpc_app(instance_methods(plugin))
 
     run(name, log, serve)
 
 
-async def _ended(task: asyncio.Task[None]) -> None:
+async def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
     with suppress(asyncio.CancelledError):
         await task

@@ -1,4 +1,4 @@
-"""`infrakit-instance-vagrant`: machines on any Vagrant provider (infrakit-compat.md 1.1, 5.1)."""
+"""The program `infrakit-instance-vagrant`: creates machines on any Vagrant provider (infrakit-compat.md 1.1, 5.1)."""
 
 import asyncio
 import os

@@ -1,4 +1,7 @@
-"""`infrakit-manager`: a group plugin that stores groups and acts on the leader (infrakit-compat.md 1.1, 1.4, 3.9)."""
+"""The program `infrakit-manager`: a group plugin that stores groups and acts on the leader.
+
+Its mode, `os` or `swarm`, decides where the leader and the groups are stored (infrakit-compat.md 1.1, 1.4, 3.9).
+"""
 
 import asyncio
 import os
@@ -38,7 +41,7 @@ Backing = Callable[[AsyncExitStack], tuple[Leadership, GroupStore]]
 
 
 def _common_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Flags that are accepted before or after the mode."""
+    """Adds the flags that are accepted before or after the mode."""
     proxy = click.option(
         "--proxy-for-group", default="group-stateless", show_default=True, help="Group plugin to forward calls to."
     )
@@ -46,7 +49,7 @@ def _common_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _given(context: click.Context, option: str) -> Any:
-    """The value after the mode, else the one before it, else the default."""
+    """The value of a common flag: the one after the mode, else the one before it, else the default."""
     outer = context.parent
     default = click.core.ParameterSource.DEFAULT
     if outer is not None and context.get_parameter_source(option) is default:
@@ -73,7 +76,7 @@ def _poll_option(command: Callable[..., Any]) -> Callable[..., Any]:
 )
 @_common_options
 def main(**_: Any) -> None:
-    """The subcommands read the common flags."""
+    """Does nothing: the subcommands read the common flags."""
 
 
 main.add_command(version_command())

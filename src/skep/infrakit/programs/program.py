@@ -36,17 +36,18 @@ class ProgramGroup(click.Group):
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
         """Parses the program's flags."""
-        with _ending_with_one():
+        with _errors_exit_with_1():
             return super().make_context(*args, **options)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Parses and runs the subcommand."""
-        with _ending_with_one():
+        with _errors_exit_with_1():
             return super().invoke(ctx)
 
 
 @contextmanager
-def _ending_with_one() -> Iterator[None]:
+def _errors_exit_with_1() -> Iterator[None]:
+    """Changes the exit code of click's errors to 1."""
     try:
         yield
     except click.ClickException as error:
@@ -55,12 +56,12 @@ def _ending_with_one() -> Iterator[None]:
 
 
 def name_option(default: str) -> Callable[[Main], Main]:
-    """`--name`: the name of the socket."""
+    """The option `--name`, which names the socket."""
     return click.option("--name", default=default, show_default=True, help="Name of the plugin and its socket.")
 
 
 def log_option() -> Callable[[Main], Main]:
-    """`--log`: clamped to the range 0 to 5."""
+    """The option `--log`, clamped to the range 0 to 5."""
     levels = "Log level: 0 panic, 1 fatal, 2 error, 3 warn, 4 info, 5 debug."
     return click.option("--log", type=click.IntRange(0, 5, clamp=True), default=4, show_default="4", help=levels)
 
@@ -84,7 +85,7 @@ def plugin_command(default_name: str, summary: str) -> Callable[[Main], ProgramG
 
 
 def _unless_subcommand(main: Main) -> Main:
-    """Click calls a group's function before its subcommands too."""
+    """Wraps `main` to run only without a subcommand. Click calls a group's function before its subcommands too."""
 
     @click.pass_context
     def called(context: click.Context, /, **options: Any) -> None:
@@ -96,12 +97,15 @@ def _unless_subcommand(main: Main) -> Main:
 
 
 def temporary_folder() -> str:
-    """As Go's os.TempDir: the default folder of machines in InfraKit's programs."""
+    """The default folder of machines in InfraKit's programs, as Go's os.TempDir finds it."""
     return os.environ.get("TMPDIR") or "/tmp"
 
 
 def default_folder(name: str, instead: str) -> Path:
-    """`~/.infrakit/NAME`. Without a home directory, raises a ClickException that suggests the flag `instead`."""
+    """The path `~/.infrakit/NAME`.
+
+    Without a home directory, raises a ClickException that suggests the flag `instead`.
+    """
     try:
         return home_folder(instead) / ".infrakit" / name
     except RefusedError as error:
@@ -109,7 +113,9 @@ def default_folder(name: str, instead: str) -> Path:
 
 
 def version_command() -> click.Command:
-    """`version`: two lines, as InfraKit's programs print them. The version is InfraKit's, not skep's."""
+    """The subcommand `version`, which prints two lines as InfraKit's programs do. The version is InfraKit's, not
+    skep's.
+    """
 
     def version() -> None:
         click.echo("Version: 0.1.0")
@@ -183,7 +189,7 @@ def tls_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def tls_files(tlscacert: str, tlscert: str, tlskey: str, tlsverify: bool) -> TlsFiles | None:
-    """None, meaning no TLS, if no file was given."""
+    """Collects the TLS flags. Returns None, meaning no TLS, if no file was given."""
     if not (tlscacert or tlscert or tlskey):
         return None
     return TlsFiles(tlscacert, tlscert, tlskey, tlsverify)

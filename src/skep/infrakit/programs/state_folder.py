@@ -13,10 +13,12 @@ DEFAULT_SET = ".default-plugins"
 
 
 def state_folder(usual: Path, plugins: Path) -> Path:
-    """`usual`, which is `~/.infrakit/skep/NAME`, or a sibling of it if `plugins` is not the default plugin directory.
+    """Chooses the state directory for the plugin directory `plugins`.
 
-    Moves unmarked state from `usual` to a new sibling, unless a running program holds it. State that cannot move,
-    such as a mount point, stays in use.
+    The default plugin directory uses `usual`, which is `~/.infrakit/skep/NAME`. Any other uses a sibling of it.
+
+    Moves state without the file DEFAULT_SET from `usual` to a new sibling, unless a running program holds it. State
+    that cannot move, such as a mount point, stays in use.
     """
     plugins = plugins.resolve()
     if plugins == (usual.parents[1] / "plugins").resolve():
@@ -35,7 +37,7 @@ def state_folder(usual: Path, plugins: Path) -> Path:
 
 
 def _move(old: Path, new: Path) -> None:
-    """Does nothing if another program holds `old`, or has just moved it."""
+    """Renames a state directory. Does nothing if another program holds `old`, or has just moved it."""
     with ExitStack() as stack, suppress(BlockingIOError, FileNotFoundError):
         with suppress(FileNotFoundError):  # only group plugins have a lock
             fcntl.flock(stack.enter_context((old / "lock").open("rb")), fcntl.LOCK_EX | fcntl.LOCK_NB)
