@@ -130,6 +130,7 @@ def _indent_json(text: str, newline: str) -> str:
 
 # --- Watching the folder
 
+# Event bits of inotify(7).
 _CLOSE_WRITE = 0x8
 _MOVED_FROM = 0x40
 _MOVED_TO = 0x80
@@ -143,8 +144,9 @@ _FOLDER_GONE = _DELETE_SELF | _MOVE_SELF | _IGNORED
 """The folder itself is gone."""
 
 _HEADER = struct.Struct("iIII")
+"""The start of `struct inotify_event`: watch, mask, cookie, and the length of the name that follows."""
 _READ_BYTES = 64 * 1024
-"""Room for about a thousand events, so that bulk changes arrive together."""
+"""Size of one read from inotify. It has room for about a thousand events, so that bulk changes arrive together."""
 
 
 class FolderWatch:
@@ -181,8 +183,10 @@ class FolderWatch:
                 await readable.wait()
                 readable.clear()
                 mask, names = _read(self._fd)
-                if names or mask & (_FOLDER_GONE | _OVERFLOW):
-                    yield frozenset() if mask & (_FOLDER_GONE | _OVERFLOW) else names
+                if mask & (_FOLDER_GONE | _OVERFLOW):
+                    yield frozenset()
+                elif names:
+                    yield names
                 if mask & _FOLDER_GONE:
                     return
         finally:
@@ -195,7 +199,7 @@ def _read(fd: int) -> tuple[int, frozenset[str]]:
         data = os.read(fd, _READ_BYTES)
     except BlockingIOError:
         return 0, frozenset()
-    together = 0
+    combined_mask = 0
     names = set()
     at = 0
     while at < len(data):
@@ -203,10 +207,10 @@ def _read(fd: int) -> tuple[int, frozenset[str]]:
         at += _HEADER.size
         name = os.fsdecode(data[at : at + length].rstrip(b"\0"))
         at += length
-        together |= mask
+        combined_mask |= mask
         if name:
             names.add(name)
-    return together, frozenset(names)
+    return combined_mask, frozenset(names)
 
 
 # --- Plugin
@@ -225,21 +229,26 @@ FILE_BYTES_MAX = 16 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class _Cached:
-    """A cached file, valid while `mark` matches. `description` is None for an invalid file."""
+    """A parsed file, valid while its inode, size, time and owner match `stamp`.
 
-    mark: tuple[int, ...]
+    `description` is None for an invalid file.
+    """
+
+    stamp: tuple[int, ...]
     description: InstanceDescription | None
 
 
 class FileInstances:
-    """Implements ports.InstancePlugin, KeepsSpecs and Watchable. Calls block briefly and never interleave.
+    """Keeps each machine as a file in one folder. Implements ports.InstancePlugin, KeepsSpecs and Watchable.
+
+    The folder is created with the first machine. InfraKit's files in it count as machines too. Calls block briefly
+    and never interleave.
 
     Files have mode 0600 and a new folder 0700, because Init may contain a join token. Files are written atomically and
     reread only after a change. A machine lost in a power failure is created again.
     """
 
     def __init__(self, folder: Path) -> None:
-        """The folder is created with the first machine. InfraKit's files in it count as machines too."""
         self._folder = folder
         self._known: dict[str, _Cached] = {}
         self._folder_exists = asyncio.Event()
@@ -277,10 +286,10 @@ class FileInstances:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             status = write_atomically(path, data)
         self._folder_exists.set()
-        self._known[name] = _Cached(_mark(status), _description(name, dict(spec.tags), spec.logical_id, status))
+        self._known[name] = _Cached(_stamp(status), _description(name, dict(spec.tags), spec.logical_id, status))
 
     async def destroy(self, instance: str) -> None:
-        """Ignore invalid machine names and other users' files, so that no other file is ever removed."""
+        """Remove a machine's file. Invalid names and other users' files are ignored, so no other file is removed."""
         if _NAME.fullmatch(instance):
             try:
                 if not self._is_foreign(os.lstat(self._folder / instance)):
@@ -317,6 +326,7 @@ class FileInstances:
             return None
 
     def _scan(self) -> list[InstanceDescription]:
+        """Read all machines, refresh the cache, and remove abandoned temporary files."""
         before = self._known
         self._known = {}
         try:
@@ -348,25 +358,32 @@ class FileInstances:
         return known.description
 
     def _current(self, name: str, status: os.stat_result, known: _Cached | None) -> _Cached:
-        mark = _mark(status)
-        if known is not None and known.mark == mark:
+        """Return `known` if the file is unchanged, and otherwise parse the file again."""
+        stamp = _stamp(status)
+        if known is not None and known.stamp == stamp:
             return known
         try:
             if not stat.S_ISREG(status.st_mode):
                 raise ValueError("not a regular file")
             if self._is_foreign(status):
                 raise ValueError("it belongs to another user, and everybody may write to the directory")
-            return _Cached(mark, _description(name, *decoded(self._read(name)), status))
+            return _Cached(stamp, _description(name, *decoded(self._read(name)), status))
         except ValueError as error:
             log.warning("ignoring an invalid machine file", file=str(self._folder / name), error=str(error))
-        return _Cached(mark, None)
+        return _Cached(stamp, None)
 
     def _is_foreign(self, status: os.stat_result) -> bool:
-        """In a directory such as /tmp, only the user's own files are machines. Elsewhere, every writer is trusted."""
+        """Whether the file belongs to another user, in a directory that everybody may write to, such as /tmp.
+
+        Elsewhere, every writer is trusted.
+        """
         return status.st_uid != os.geteuid() and bool(self._folder.stat().st_mode & stat.S_IWOTH)
 
     def _read(self, name: str) -> bytes:
-        """Raise ValueError if the file is unreadable. Symlinks are not followed: skep does not own their targets."""
+        """Read a machine's file, or raise ValueError if it is unreadable.
+
+        Symlinks are not followed: skep does not own their targets.
+        """
         try:
             flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
             with os.fdopen(os.open(self._folder / name, flags), "rb") as file:
@@ -395,7 +412,9 @@ class FileInstances:
         before = [known.description for name in machines if (known := self._known.get(name))]
         after = [self._find(name) for name in machines]
         groups = {item.tags.get(GROUP_TAG, "") for item in (*before, *after) if item is not None}
-        return groups or ({""} if machines else set())
+        if machines and not groups:
+            return {""}
+        return groups
 
 
 def _is_leftover(entry: os.DirEntry[str]) -> bool:
@@ -408,14 +427,17 @@ def _is_leftover(entry: os.DirEntry[str]) -> bool:
 
 @recent
 def _properties(properties: RawJson) -> str:
-    """Accept any object or null, as InfraKit does. InvalidError lists all faults."""
+    """Return the properties as compact JSON. Any object or null is valid, as in InfraKit.
+
+    InvalidError lists all faults.
+    """
     text = compact_properties(properties)
     if not text.startswith("{") and text != "null":
         raise InvalidError([Fault("must be an object")])
     return text
 
 
-def _mark(status: os.stat_result) -> tuple[int, ...]:
+def _stamp(status: os.stat_result) -> tuple[int, ...]:
     """Return a stamp that changes when the file is replaced or modified. It can miss very quick edits."""
     return status.st_ino, status.st_size, status.st_mtime_ns, status.st_uid
 

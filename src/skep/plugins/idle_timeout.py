@@ -24,18 +24,19 @@ async def unless_idle(
     loop = asyncio.get_running_loop()
     ending = asyncio.ensure_future(end)
     try:
-        before, idle_from_s = 0, loop.time()
+        bytes_before = 0
+        idle_from_s = loop.time()
         while True:
             left_s = idle_from_s + idle_s - loop.time()
             await asyncio.wait({ending}, timeout=min(POLL_S, max(0.0, left_s)))
             if ending.done():
                 return ending.result()
-            now = count(pid)
-            if now - before >= MOVING_BYTES:
+            bytes_now = count(pid)
+            if bytes_now - bytes_before >= MOVING_BYTES:
                 idle_from_s = loop.time()
             elif loop.time() >= idle_from_s + idle_s:
                 raise TimeoutError
-            before = now
+            bytes_before = bytes_now
     finally:
         ending.cancel()
 
@@ -48,7 +49,8 @@ def moved_bytes(session: int) -> int:
 def _session(process: Path) -> int:
     """Return the session ID, or 0 if the process has exited."""
     try:
-        return int((process / "stat").read_text(errors="replace").rpartition(")")[2].split()[3])
+        after_name = (process / "stat").read_text(errors="replace").rpartition(")")[2]
+        return int(after_name.split()[3])  # state, parent, process group, session
     except (OSError, IndexError):
         return 0
 

@@ -1,4 +1,7 @@
-"""Builds the Init scripts of flavors: joins them, and fetches and renders their templates."""
+"""Builds the Init scripts of flavors: joins them, and fetches and renders their templates.
+
+Init is the script that a new machine runs once. A template is validated by rendering it with sample values.
+"""
 
 import json
 from collections.abc import Mapping

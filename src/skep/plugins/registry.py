@@ -16,10 +16,10 @@ REQUEST_TAG = "skep.request"
 
 
 class PluginRegistry:
-    """Implements ports.Plugins for built-in plugins. `docker` and `instance-docker` name the same plugin.
+    """Finds plugins by name, the built-in ones first. Implements ports.Plugins.
 
-    Unknown names are looked up in `elsewhere`. `shadowed` returns the location of an external plugin that a built-in
-    name hides, or "".
+    `docker` and `instance-docker` name the same plugin. Unknown names are looked up in `elsewhere`. `shadowed`
+    returns the location of an external plugin that a built-in name hides, or "".
     """
 
     def __init__(

@@ -27,7 +27,10 @@ from skep.specs.schema import Properties
 from skep.specs.validation import Duration, read
 
 Chance = Annotated[float, Meta(ge=0)]
-"""Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never."""
+"""How often a fault occurs.
+
+Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never.
+"""
 
 
 class SimulatorProperties(Properties):
@@ -46,6 +49,8 @@ class SimulatorProperties(Properties):
 
 
 class _Act(StrEnum):
+    """A step that can be made to fail. The value is the property that does so."""
+
     PROVISION = "FailProvision"
     ANSWER = "LoseProvision"
     START = "FailStart"
@@ -84,7 +89,7 @@ class _Machine:
 
 
 class SimulatorInstances:
-    """Implements ports.InstancePlugin, Bootable, Startable and Watchable.
+    """Keeps simulated machines in memory. Implements ports.InstancePlugin, Bootable, Startable and Watchable.
 
     Faults are deterministic: within a group, the same calls and the same `Seed` give the same faults.
     """
@@ -108,7 +113,7 @@ class SimulatorInstances:
 
     async def provision(self, spec: InstanceSpec) -> str:
         machine = await self._make(spec)
-        if machine.up_s == math.inf:
+        if machine.up_s == math.inf:  # it has not had its Init
             machine.spec = spec
             machine.inits += 1
             machine.start(self._clock.monotonic_s())
@@ -133,7 +138,8 @@ class SimulatorInstances:
             id = _id(request or f"{self._made}th")
             machine = _Machine(id, spec, wanted, now_s, self._clock.wall_s())
             self._machines[id] = machine
-        if (left_s := machine.made_s + machine.wanted.provision_delay - now_s) > 0:
+        left_s = machine.made_s + machine.wanted.provision_delay - now_s
+        if left_s > 0:
             await self._clock.sleep(left_s)
         return machine
 
@@ -144,8 +150,8 @@ class SimulatorInstances:
             return self._acts[group, act] % int(chance) == 0
         if not chance:
             return False
-        row = self._chances.setdefault((group, wanted.seed), Random(f"{group} {wanted.seed}"))
-        return row.random() < chance
+        sequence = self._chances.setdefault((group, wanted.seed), Random(f"{group} {wanted.seed}"))
+        return sequence.random() < chance
 
     async def start(self, instance: str) -> None:
         machine = self._machines.get(instance)
@@ -173,7 +179,7 @@ class SimulatorInstances:
         now_s = self._clock.monotonic_s()
         for machine in [m for m in self._machines.values() if m.life(now_s) is Life.GONE]:
             del self._machines[machine.id]
-        found = [m for m in self._machines.values() if tags.items() <= m.spec.tags.items()]
+        found = [machine for machine in self._machines.values() if tags.items() <= machine.spec.tags.items()]
         return [InstanceDescription(m.id, m.spec.logical_id, m.spec.tags, m.life(now_s), m.created_s) for m in found]
 
     def stop(self, instance: str) -> None:
@@ -213,8 +219,9 @@ class _Watcher:
 
     def notify(self, machine: _Machine) -> None:
         moments = (self._clock.monotonic_s(), machine.up_s, machine.over_s)
-        for moment_s in (m for m in moments if m != math.inf):
-            heapq.heappush(self._due, (moment_s, machine.group))
+        for moment_s in moments:
+            if moment_s != math.inf:
+                heapq.heappush(self._due, (moment_s, machine.group))
         self._changed.set()
 
     async def groups(self) -> set[str]:

@@ -159,7 +159,10 @@ class _Environment(SandboxedEnvironment):
         return value
 
     def _compared(self, value: object) -> object:
-        """Templates can call this filter, so it must not accept a cost factor."""
+        """Count an operand of a comparison, test or slice.
+
+        Templates can call this filter, so it must not accept a cost factor.
+        """
         return self._charge(value)
 
     def _bounded(self, filter: Callable[..., Any]) -> Callable[..., Any]:
@@ -242,15 +245,16 @@ def _size_of(operator: str, left: object, right: object) -> int:
         return _size_of_numbers(operator, left, right)
     sized = [item for item in (left, right) if isinstance(item, Sized)]
     count = next((item for item in (left, right) if isinstance(item, int)), 0)
-    size = count * _weight(sized[0]) if operator == "*" and sized else _weight(left) + _weight(right)
+    is_repetition = operator == "*" and bool(sized)
+    size = count * _weight(sized[0]) if is_repetition else _weight(left) + _weight(right)
     if size > TEXT_MAX:
         raise SecurityError(f"the result of {operator} has more than {TEXT_MAX} elements")
     return max(size, 0)
 
 
 def _size_of_numbers(operator: str, left: int, right: int) -> int:
-    bits = left.bit_length(), right.bit_length()
-    size = bits[0] * abs(right) if operator == "**" else sum(bits)
+    left_bits = left.bit_length()
+    size = left_bits * abs(right) if operator == "**" else left_bits + right.bit_length()
     if size > BITS_MAX:
         raise SecurityError(f"the result of {operator} has more than {BITS_MAX} bits")
     return 1

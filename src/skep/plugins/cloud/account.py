@@ -46,11 +46,13 @@ _DISPENSABLE = {"gce": ("user_id", "key"), "openstack": ("key", "secret", "ex_te
 CALLS_MAX = 8
 """Concurrent calls per account. More would only trigger the account's rate limit."""
 CALL_TIMEOUT_S = 300.0
-"""A libcloud request times out after 60 s, and creating a machine can take several requests."""
+"""Timeout of a driver's call. A request times out after 60 s, and creating a machine can take several requests."""
+
+# Back-off after a rate limit. It doubles with each retry, unless the cloud names a delay.
 TRIES_MAX = 5
 PAUSE_S = 2.0
 PAUSE_MAX_S = 60.0
-"""Back-off after a rate limit. It doubles with each retry, unless the cloud names a delay."""
+
 LISTING_GAP_S = 1.0
 """Least time between the starts of two listings. Each waiting group asks every second, and DigitalOcean allows 5,000
 requests an hour."""
@@ -60,9 +62,9 @@ _PREFIX = "SKEP_CLOUD_"
 
 _SECRET = re.compile("key|secret|password|token")
 SECRET_CHARS_MIN = 6
-"""Shorter values are not redacted, because they would match parts of ordinary words."""
+"""Minimum length of a credential to redact. Shorter values would match parts of ordinary words."""
 _QUERY = re.compile(r"\?\w+=\S+")
-"""A connection error quotes the URL, and Amazon's holds the user data."""
+"""A URL's query, which is cut from errors. A connection error quotes the URL, and Amazon's holds the user data."""
 _THROTTLED = re.compile("RequestLimitExceeded|Throttling|TooManyRequests|rate[ _]?limit", re.IGNORECASE)
 _TRY_LATER = frozenset({408, 500, 502, 503, 504})
 
@@ -74,7 +76,8 @@ def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict
     """
     found = _of_file(file) if file else {}
     for name, value in environ.items():
-        if provider := next((one for one in PROVIDERS if name.startswith(_variable(one))), ""):
+        provider = next((known for known in PROVIDERS if name.startswith(_variable(known))), "")
+        if provider:
             found.setdefault(provider, {})[name.removeprefix(_variable(provider)).lower()] = value
         elif name.startswith(_PREFIX):
             log.warning(f"ignoring {name}, because its provider is not one of {', '.join(PROVIDERS).upper()}")
@@ -122,12 +125,15 @@ def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict
 
 
 class Account:
-    """A pool of libcloud drivers. Each serves one thread at a time, because drivers hold request state."""
+    """Runs the calls to one cloud account in threads, with a pool of libcloud drivers.
+
+    Each driver serves one thread at a time, because drivers hold request state. `arguments` are the driver's.
+    `timeout_s` includes time in the queue.
+    """
 
     def __init__(
         self, name: str, arguments: Mapping[str, str], clock: Clock, timeout_s: float = CALL_TIMEOUT_S
     ) -> None:
-        """`arguments` are the driver's. `timeout_s` includes time in the queue."""
         self.name = name
         self._arguments = arguments
         self._clock = clock
@@ -171,9 +177,11 @@ class Account:
 
     async def _list(self) -> Sequence[Resource]:
         async with self._listing:
-            if (wait_s := self._listed_s + LISTING_GAP_S - self._clock.monotonic_s()) > 0:
+            wait_s = self._listed_s + LISTING_GAP_S - self._clock.monotonic_s()
+            if wait_s > 0:
                 await self._clock.sleep(wait_s)
-            self._next, self._listed_s = None, self._clock.monotonic_s()
+            self._next = None  # from here on, callers need a later listing
+            self._listed_s = self._clock.monotonic_s()
             return await self.call("list the machines", self.provider.machines)
 
     async def detached(self) -> Sequence[Resource]:
@@ -207,12 +215,15 @@ class Account:
             raise self._translate_error(what, error, init) from None  # the original error may contain secrets
 
     def _with_driver(self, act: Callable[[Driver], T], loop: asyncio.AbstractEventLoop) -> T:
-        """A driver is dropped after an error, because it may hold a page token or a revoked login."""
+        """Run `act` with an idle or a new driver.
+
+        A driver is dropped after an error, because it may hold a page token or a revoked login.
+        """
         try:
             driver = self._idle.pop()
         except IndexError:
             driver = self._open_driver()
-            driver.connection.request = partial(self._patiently, loop, driver.connection.request)
+            driver.connection.request = partial(self._retry_throttled, loop, driver.connection.request)
         result = act(driver)
         self._idle.append(driver)
         return result
@@ -227,7 +238,7 @@ class Account:
             text = f"libcloud's driver for {self.name} does not accept the fields of these credentials: {error}"
             raise RejectedError(self.advice or redacted(text, (), self._secrets)) from None
 
-    def _patiently(
+    def _retry_throttled(
         self, loop: asyncio.AbstractEventLoop, send: Callable[..., T], *arguments: Any, **keywords: Any
     ) -> T:
         """Repeat a throttled request. Repeating the driver's whole call could create a second machine."""
@@ -243,13 +254,14 @@ class Account:
         return send(*arguments, **keywords)
 
     def _translate_error(self, what: str, error: Exception, init: str) -> SkepError:
+        """Turn a driver's exception into a redacted UnavailableError if a retry may help, or else a RejectedError."""
         words = getattr(error, "value", None) or getattr(error, "message", None) or error
         words = words.get("message", words) if isinstance(words, dict) else words
         text = redacted(_QUERY.sub("", str(words)) or type(error).__name__, [init], self._secrets)[-TEXT_CHARS_MAX:]
-        told = f"could not {what} on {self.name}: {text}"
+        message = f"could not {what} on {self.name}: {text}"
         is_garbled = type(error).__name__ == "MalformedResponseError"  # such as a gateway's error page
-        away = isinstance(error, OSError) or is_garbled or _code(error) in _TRY_LATER or _is_throttled(error)
-        return UnavailableError(told) if away else RejectedError(told)
+        is_temporary = isinstance(error, OSError) or is_garbled or _code(error) in _TRY_LATER or _is_throttled(error)
+        return UnavailableError(message) if is_temporary else RejectedError(message)
 
     def close(self) -> None:
         """Cancel queued calls. Running calls finish on their own."""

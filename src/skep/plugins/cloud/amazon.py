@@ -37,7 +37,10 @@ _LIVES = {
 
 
 class Amazon(Provider):
-    """libcloud's tables of sizes and regions lag behind Amazon's, so neither is consulted."""
+    """The provider for Amazon EC2.
+
+    libcloud's tables of sizes and regions lag behind Amazon's, so neither is consulted.
+    """
 
     name = "ec2"
     driver_class: ClassVar[Any] = EC2NodeDriver
@@ -99,7 +102,10 @@ class Amazon(Provider):
             return _machine(driver.create_node(order.name, named(order.size), named(order.image), **options))
 
     def remove(self, driver: Driver, resource: Resource) -> None:
-        (driver.destroy_node if resource.kind == MACHINE else driver.destroy_volume)(resource.handle)
+        if resource.kind == MACHINE:
+            driver.destroy_node(resource.handle)
+        else:
+            driver.destroy_volume(resource.handle)
 
 
 def _pages(driver: Driver, action: str, filters: Mapping[str, str]) -> Iterator[Any]:
@@ -116,13 +122,18 @@ def _pages(driver: Driver, action: str, filters: Mapping[str, str]) -> Iterator[
 
 def _disks(images: list[Any], given: list[Options]) -> list[Options]:
     """Have all disks deleted with the machine, unless the spec says otherwise. Some images keep theirs by default."""
-    kept = [d for i in images for d in i.extra["block_device_mapping"] if d.get("ebs", {}).get("delete") == "false"]
+    of_images = [disk for image in images for disk in image.extra["block_device_mapping"]]
+    kept = [disk for disk in of_images if disk.get("ebs", {}).get("delete") == "false"]
     disks: dict[str, Options] = {disk["device_name"]: {"DeviceName": disk["device_name"], "Ebs": {}} for disk in kept}
     disks |= {disk["DeviceName"]: disk for disk in given}
-    return [d | {"Ebs": {"DeleteOnTermination": "true", **d["Ebs"]}} if "Ebs" in d else d for d in disks.values()]
+    return [
+        mapping | {"Ebs": {"DeleteOnTermination": "true", **mapping["Ebs"]}} if "Ebs" in mapping else mapping
+        for mapping in disks.values()
+    ]
 
 
 def _tag_disks(request: dict[str, Any]) -> None:
+    """Amend a create request, so that the disks get the machine's tags."""
     params = request["params"]
     first = "TagSpecification.1."
     second = "TagSpecification.2."
@@ -131,7 +142,7 @@ def _tag_disks(request: dict[str, Any]) -> None:
 
 
 def _tags(resource: Any) -> dict[str, str]:
-    """Leave out the tag in which Amazon stores the machine's name."""
+    """Return a resource's tags, without the one in which Amazon stores the machine's name."""
     tags = resource.extra["tags"]
     return {name: value or "" for name, value in tags.items() if (name, value) != ("Name", tags.get(MACHINE_TAG))}
 

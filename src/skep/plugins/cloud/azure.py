@@ -36,7 +36,10 @@ _STOPPED = frozenset(f"PowerState/{state}" for state in ("stopping", "stopped", 
 
 
 class Azure(Provider):
-    """Lists are read from the driver's connection, because `list_nodes` makes requests for each single machine."""
+    """The provider for Microsoft Azure.
+
+    Lists are read from the driver's connection, because `list_nodes` makes requests for each single machine.
+    """
 
     name = "azure_arm"
     driver_class = azure_arm.AzureNodeDriver
@@ -100,7 +103,8 @@ class Azure(Provider):
 
 def _items(driver: Driver, kind: str, **params: str) -> Iterator[Any]:
     """List all pages of a kind in the subscription."""
-    type, params["api-version"] = _TYPES[kind]
+    type, version = _TYPES[kind]
+    params["api-version"] = version
     path = f"/subscriptions/{driver.subscription_id}/providers/{type}"
     while path:
         page = driver.connection.request(path, params=params).object
@@ -136,15 +140,15 @@ def _is_stopped(item: Mapping[str, Any]) -> bool:
 
 
 def _private_ips(interface: Mapping[str, Any]) -> list[str]:
-    settings = (one["properties"] for one in interface["properties"].get("ipConfigurations", ()))
-    return [one["privateIPAddress"] for one in settings if "privateIPAddress" in one]
+    settings = (config["properties"] for config in interface["properties"].get("ipConfigurations", ()))
+    return [config["privateIPAddress"] for config in settings if "privateIPAddress" in config]
 
 
 def _machine(item: Mapping[str, Any], ips: Mapping[str, list[str]], *, is_stopped: bool = False) -> Resource:
-    """`ips` are the addresses of each interface, by its ID in lower case."""
+    """Convert Azure's JSON of a machine. `ips` are the addresses of each interface, by its ID in lower case."""
     properties = item["properties"]
     life = _LIVES.get(properties["provisioningState"], Life.STOPPED if is_stopped else Life.RUNNING)
     interfaces = properties.get("networkProfile", {}).get("networkInterfaces", ())
-    private = [ip for one in interfaces for ip in ips.get(one["id"].lower(), ())]
+    private = [ip for interface in interfaces for ip in ips.get(interface["id"].lower(), ())]
     created_s = seconds(properties.get("timeCreated"))
     return Resource(item["id"], item.get("tags") or {}, item, life, created_s, private_ips=private)

@@ -32,7 +32,7 @@ _OWN_ATTRIBUTES = ("name", "names", "size", "image", "region", "user_data")
 
 
 class DigitalOcean(Provider):
-    """A droplet's disk and addresses are part of it, so nothing can be left detached."""
+    """The provider for DigitalOcean. A droplet's disk and addresses are part of it, so nothing can be left detached."""
 
     name = "digitalocean"
     driver_class = DigitalOcean_v2_NodeDriver
@@ -54,7 +54,10 @@ class DigitalOcean(Provider):
                 yield Fault("is ignored, because the plugin sets it", f"Options.ex_create_attr.{name}")
 
     def machines(self, driver: Driver) -> list[Resource]:
-        """Pages are numbered, so a deletion between two pages hides another droplet. The total then falls."""
+        """List all droplets, and start over if the total falls meanwhile.
+
+        Pages are numbered, so a deletion between two pages hides another droplet.
+        """
         for _ in range(LISTINGS_MAX):
             pages = list(_pages(driver))
             totals = [page["meta"]["total"] for page in pages]
@@ -80,7 +83,7 @@ class DigitalOcean(Provider):
 
 
 def _add_attributes(given: Options, request: dict[str, Any]) -> None:
-    """The driver drops all attributes but five. Among the dropped is `vpc_uuid`."""
+    """Put the user's attributes into a create request. The driver keeps only five, and drops `vpc_uuid`."""
     more = {name: value for name, value in given.items() if name not in _OWN_ATTRIBUTES}
     request["data"] = json.dumps(json.loads(request["data"]) | more)
 

@@ -23,11 +23,14 @@ _LIVES = {
     "SUSPENDED": Life.STOPPED,
     "TERMINATED": Life.STOPPED,
 }
-"""TERMINATED means stopped or preempted, with the disk kept. All other states are transitional."""
+"""Lives by Google's status. TERMINATED means stopped or preempted, with the disk kept. All others are transitional."""
 
 
 class Google(Provider):
-    """Lists are read from the driver's connection, because `list_nodes` drops a machine whose disk it cannot find."""
+    """The provider for Google Compute Engine.
+
+    Lists are read from the driver's connection, because `list_nodes` drops a machine whose disk it cannot find.
+    """
 
     name = "gce"
     driver_class = GCENodeDriver
@@ -72,12 +75,16 @@ class Google(Provider):
 
 
 def _everywhere(driver: Driver, kind: str) -> list[Any]:
+    """List the resources of a kind in all zones."""
     zones = driver.connection.request_aggregated_items(kind)["items"]
     return [item for zone in zones.values() for item in zone[kind]]
 
 
 def _image(driver: Driver, image: str) -> Any:
-    """A path needs no search. The driver finds a plain name only in the project and in a table of old images."""
+    """Return the image with this path or name.
+
+    A path needs no search. The driver finds a plain name only in the project and in a table of old images.
+    """
     if image.startswith(("projects/", "https://")):
         found = named(image)
         found.extra = {"selfLink": API + image if image.startswith("projects/") else image}
@@ -98,15 +105,18 @@ def _metadata(order: Order) -> Options:
     entries = dict(given) if items is None else {}
     for item in items or ():
         entries |= {item["key"]: item["value"]} if "key" in item else item
-    own = {"startup-script": order.init, "ssh-keys": order.authorized_key and f"{USER}:{order.authorized_key}"}
-    entries |= {key: f"{entries[key]}\n{text}" if key in entries else text for key, text in own.items() if text}
+    ssh_key = f"{USER}:{order.authorized_key}" if order.authorized_key else ""
+    for key, text in (("startup-script", order.init), ("ssh-keys", ssh_key)):
+        if text:
+            entries[key] = f"{entries[key]}\n{text}" if key in entries else text
     return {"items": [{"key": key, "value": value} for key, value in entries.items()]}
 
 
 def _own_disks(labels: Mapping[str, str], request: dict[str, Any]) -> None:
     """Label the new disks, and have them deleted with the machine unless the spec says otherwise."""
     for disk in (request.get("data") or {}).get("disks", ()):
-        if (new := disk.get("initializeParams")) is not None and disk.get("type") != "SCRATCH":
+        new = disk.get("initializeParams")
+        if new is not None and disk.get("type") != "SCRATCH":
             new["labels"] = {**new.get("labels", {}), **labels}
             disk.setdefault("autoDelete", True)
 
@@ -115,7 +125,12 @@ def _machine(item: Mapping[str, Any]) -> Resource:
     tags = unpacked(item.get("labels") or {})
     life = _LIVES.get(item["status"], Life.PENDING)
     interfaces = item.get("networkInterfaces", ())
-    public = [access["natIP"] for one in interfaces for access in one.get("accessConfigs", ()) if "natIP" in access]
-    private = [one["networkIP"] for one in interfaces if "networkIP" in one]
+    public = [
+        access["natIP"]
+        for interface in interfaces
+        for access in interface.get("accessConfigs", ())
+        if "natIP" in access
+    ]
+    private = [interface["networkIP"] for interface in interfaces if "networkIP" in interface]
     created_s = seconds(item.get("creationTimestamp"))
     return Resource(item["id"], tags, item["selfLink"], life, created_s, public_ips=public, private_ips=private)

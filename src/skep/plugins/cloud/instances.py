@@ -30,9 +30,10 @@ from skep.specs.validation import RawProperties, read
 from skep.system.logs import log
 
 LOGICAL_ID_TAG = "LogicalID"
+
+# A listing for `skep.detached=true` returns the disks and interfaces without a machine, each with its kind.
 DETACHED_TAG = "skep.detached"
 KIND_TAG = "skep.kind"
-"""A listing for `skep.detached=true` returns the disks and interfaces without a machine, each with its kind."""
 
 LAG_S = 600.0
 """How long a listing may lag behind a create or destroy. Clouds are eventually consistent."""
@@ -83,10 +84,12 @@ class _RecentChange:
 
 
 class CloudInstances:
-    """Implements ports.InstancePlugin over one account for each provider."""
+    """Passes each call to the account of the right provider. Implements ports.InstancePlugin.
+
+    `lenient` ignores unknown properties, as InfraKit does.
+    """
 
     def __init__(self, accounts: Mapping[str, Account], clock: Clock, *, lenient: bool = False) -> None:
-        """`lenient` ignores unknown properties, as InfraKit does."""
         self._clouds = {name: _Cloud(account, clock) for name, account in accounts.items()}
         self._lenient = lenient
 
@@ -94,8 +97,11 @@ class CloudInstances:
         return True
 
     async def validate(self, properties: RawJson) -> None:
-        """Doubts are only logged, because scaling and a manager's restart validate stored specs too."""
-        cloud, order = self._ordered(InstanceSpec(properties))
+        """Raise InvalidError for unusable properties, and log a warning for doubtful or unknown ones.
+
+        Those are only logged, because scaling and a manager's restart validate stored specs too.
+        """
+        cloud, order = self._make_order(InstanceSpec(properties))
         for doubt in cloud.account.provider.doubts(order):
             log.warning(str(doubt), provider=cloud.account.name)
         try:
@@ -104,24 +110,34 @@ class CloudInstances:
             log.warning("ignoring properties", error=str(error))
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """Return once the cloud lists and has started the machine. A repeated request finds it by its tags."""
-        cloud, order = self._ordered(spec)
+        """Create a machine, and return once the cloud lists and has started it.
+
+        A repeated request finds the machine by its tags.
+        """
+        cloud, order = self._make_order(spec)
         return cloud.id_of(await cloud.provision(order))
 
     async def destroy(self, instance: str) -> None:
-        """Ignore resources without this plugin's tag."""
+        """Destroy a machine or a detached resource. Resources without this plugin's tag are ignored."""
         if (cloud := self._clouds.get(instance.partition(":")[0])) is not None:
             await cloud.destroy(instance)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List all accounts. Fail if any is unreachable, because a partial list would cause duplicates."""
         clouds = self._clouds.values()
-        listings = await asyncio.gather(*(c.detached() if DETACHED_TAG in tags else c.machines() for c in clouds))
-        found = [_description(c.id_of(r), r) for c, listing in zip(clouds, listings, strict=True) for r in listing]
-        return [one for one in found if tags.items() <= one.tags.items()]
+        if DETACHED_TAG in tags:
+            listings = await asyncio.gather(*(cloud.detached() for cloud in clouds))
+        else:
+            listings = await asyncio.gather(*(cloud.machines() for cloud in clouds))
+        found = [
+            _description(cloud.id_of(resource), resource)
+            for cloud, listing in zip(clouds, listings, strict=True)
+            for resource in listing
+        ]
+        return [description for description in found if tags.items() <= description.tags.items()]
 
-    def _ordered(self, spec: InstanceSpec) -> "tuple[_Cloud, Order]":
-        """InvalidError lists every fault."""
+    def _make_order(self, spec: InstanceSpec) -> "tuple[_Cloud, Order]":
+        """Turn a spec into an order, and find the cloud that takes it. InvalidError lists every fault."""
         given = read(spec.properties, CloudProperties, lenient=self._lenient)
         options, faults = _options(given.options)
         if given.authorized_key and not _is_public_key(given.authorized_key):
@@ -188,7 +204,7 @@ class _Cloud:
         return listed
 
     async def detached(self) -> list[Resource]:
-        """Leave out the resources of machines that are being created."""
+        """List the disks and interfaces without a machine, except those of machines that are being created."""
         parts = await self.account.detached()
         busy = {name for name, lock in self._name_locks.items() if lock.locked()}
         return [part for part in parts if part.name not in busy]
@@ -198,56 +214,73 @@ class _Cloud:
         deadline_s = self._clock.monotonic_s() + within_s
         while True:
             found = min((m for m in await self.machines() if m.name == name), key=lambda m: m.id, default=None)
-            if found is not None or not await self._paused(deadline_s):
+            if found is not None or not await self._wait_for_poll(deadline_s):
                 return found
 
-    async def _paused(self, deadline_s: float) -> bool:
-        """Wait for the next poll, unless the deadline has passed. All polls fall together, and so share a listing."""
+    async def _wait_for_poll(self, deadline_s: float) -> bool:
+        """Wait for the next poll and return True, or return False if the deadline has passed.
+
+        All polls fall together, and so share a listing.
+        """
         now_s = self._clock.monotonic_s()
-        if now_s < deadline_s:
-            await self._clock.sleep(POLL_S - now_s % POLL_S)
-        return now_s < deadline_s
+        if now_s >= deadline_s:
+            return False
+        await self._clock.sleep(POLL_S - now_s % POLL_S)
+        return True
 
     # --- Creating
 
     async def provision(self, order: Order) -> Resource:
         lock = self._name_locks.get(order.name) or self._name_locks.setdefault(order.name, asyncio.Lock())
         async with lock:
-            return await self._started(await self._find(order.name) or await self._create_listed(order))
+            machine = await self._find(order.name)
+            if machine is None:
+                machine = await self._create_listed(order)
+            return await self._await_started(machine)
 
     async def _create_listed(self, order: Order) -> Resource:
-        """In a new location, other machines wait until the first appears in a listing."""
+        """Create a machine, and wait until it is listed.
+
+        In a new location, other machines wait until the first appears in a listing.
+        """
         async with self._location_locks.setdefault(order.location, asyncio.Lock()):
             if order.location not in self._listable:
                 until_s, reason = self._unlisted.get(order.location, (0.0, ""))
                 if self._clock.monotonic_s() < until_s:
                     raise RejectedError(reason)
-                return await self._when_listed(await self._create(order), order.location)
-        return await self._when_listed(await self._create(order), order.location)
+                return await self._await_listed(await self._create(order), order.location)
+        return await self._await_listed(await self._create(order), order.location)
 
     async def _create(self, order: Order) -> Resource:
-        """A driver's call has several requests, so it can fail after it has created the machine or a part of it."""
+        """Ask the cloud for a machine, and clean up if that fails.
+
+        A driver's call has several requests, so it can fail after it has created the machine or a part of it.
+        """
         account = self.account
         try:
             made = await account.call(
                 f"create machine {order.name}", lambda driver: account.provider.create(driver, order), order.init
             )
         except UnavailableError as error:
-            return await self._find(order.name, UNANSWERED_S) or await self._fail(order.name, None, error)
+            found = await self._find(order.name, UNANSWERED_S)
+            if found is None:
+                await self._fail(order.name, None, error)
+            return found
         except RejectedError as error:
             await self._fail(order.name, await self._find(order.name), error)
         return replace(made, tags=order.tags)
 
-    async def _when_listed(self, made: Resource, location: str) -> Resource:
-        """Destroy a machine that is never listed with its tags: it would be recreated forever and never destroyed.
+    async def _await_listed(self, made: Resource, location: str) -> Resource:
+        """Wait until the cloud lists a new machine with its tags.
 
+        A machine that is never listed is destroyed: it would be recreated forever and never destroyed.
         If listing or destroying fails, the machine stays cached, so that it is not created twice.
         """
         is_first = location not in self._listable
         now_s = self._clock.monotonic_s()
         self._recent[made.id.lower()] = _RecentChange(math.inf if is_first else now_s + LAG_S, made)
         while (listed := (await self._listed()).get(made.id.lower())) is None:
-            if await self._paused(now_s + LISTED_WITHIN_S):
+            if await self._wait_for_poll(now_s + LISTED_WITHIN_S):
                 continue
             reason = f"machine {self.id_of(made)} was created, but {self.account.name} does not list it with its tags"
             if is_first:
@@ -260,11 +293,14 @@ class _Cloud:
         self._listable.add(location)
         return listed
 
-    async def _started(self, machine: Resource) -> Resource:
-        """Destroy a machine that the cloud accepted and then failed. InfraKit's protocol would report it as running."""
+    async def _await_started(self, machine: Resource) -> Resource:
+        """Wait until the machine is no longer pending, for at most LISTED_WITHIN_S.
+
+        A machine that the cloud accepted and then failed is destroyed. InfraKit's protocol would report it as running.
+        """
         deadline_s = self._clock.monotonic_s() + LISTED_WITHIN_S
         listed: Resource | None = machine
-        while (listed is None or listed.life is Life.PENDING) and await self._paused(deadline_s):
+        while (listed is None or listed.life is Life.PENDING) and await self._wait_for_poll(deadline_s):
             listed = (await self._listed()).get(machine.id.lower())
         if listed is None or listed.life in (Life.DEAD, Life.GONE):
             why = f": {listed.detail}" if listed and listed.detail else ""
@@ -290,18 +326,20 @@ class _Cloud:
 
     async def destroy(self, instance: str) -> None:
         is_detached = instance.startswith(f"{self.account.name}:detached:")
-        for resource in await (self.detached() if is_detached else self.machines()):
+        resources = await self.detached() if is_detached else await self.machines()
+        for resource in resources:
             if self.id_of(resource).lower() == instance.lower():
                 await self._remove(resource)
 
     async def _remove(self, resource: Resource) -> None:
+        """Delete a resource, and retry while the cloud still reserves it."""
         deadline_s = self._clock.monotonic_s() + RESERVED_S
         while True:
             try:
                 await self.account.remove(resource)
                 break
             except NotReadyError as error:
-                if not await self._paused(deadline_s):
+                if not await self._wait_for_poll(deadline_s):
                     raise RejectedError(f"could not destroy {resource.kind} {resource.id}: {error}") from None
         if resource.kind == MACHINE:
             self._recent[resource.id.lower()] = _RecentChange(self._clock.monotonic_s() + LAG_S, None)

@@ -23,11 +23,14 @@ _LIVES = {
     "deleted": Life.GONE,
     "soft-delete": Life.GONE,
 }
-"""By `vm_state`. A server in any other state runs."""
+"""Lives by `vm_state`. A server in any other state runs."""
 
 
 class OpenStack(Provider):
-    """A server's volumes cannot be tagged when it is created, so they must be deleted with it."""
+    """The provider for OpenStack.
+
+    A server's volumes cannot be tagged when it is created, so they must be deleted with it.
+    """
 
     name = "openstack"
     driver_class: ClassVar[Any] = OpenStack_2_NodeDriver
@@ -58,7 +61,9 @@ class OpenStack(Provider):
             "ex_userdata": order.user_data("ex_userdata"),
             "ex_blockdevicemappings": _disks(order),
         }
-        options |= {name: [named(one) for one in options.get(name, ())] for name in ("networks", "ex_security_groups")}
+        options |= {
+            name: [named(value) for value in options.get(name, ())] for name in ("networks", "ex_security_groups")
+        }
         if order.location not in ("", self._arguments.get("ex_force_service_region", DEFAULT_REGION)):
             options["ex_availability_zone"] = order.location
         if order.authorized_key:
@@ -72,7 +77,7 @@ class OpenStack(Provider):
 
 
 def _sizes(driver: Driver) -> Any:
-    """The driver's own list stops after the first page."""
+    """List all sizes. The driver's own list stops after the first page."""
     return driver._to_sizes(driver._paginated_request("/flavors/detail", "flavors", driver.connection))
 
 
@@ -81,8 +86,10 @@ def _is_new(disk: Options) -> bool:
 
 
 def _disks(order: Order) -> list[Options]:
-    """OpenStack keeps volumes by default."""
-    return [{"delete_on_termination": _is_new(d), **d} for d in order.options.get("ex_blockdevicemappings", ())]
+    """Return the spec's disks, with new ones set to be deleted with the server. OpenStack keeps volumes by default."""
+    return [
+        {"delete_on_termination": _is_new(disk), **disk} for disk in order.options.get("ex_blockdevicemappings", ())
+    ]
 
 
 def _machine(node: Any) -> Resource:
@@ -91,7 +98,7 @@ def _machine(node: Any) -> Resource:
     detail = (extra["fault"] or {}).get("message", "")
     machine = Resource(node.id, extra["metadata"], node, life, seconds(node.created_at), detail)
     # The driver judges by the address alone, but a private cloud has floating addresses in private ranges.
-    listed = [one for network in extra["addresses"].values() for one in network]
-    floating = [one["addr"] for one in listed if one.get("OS-EXT-IPS:type") == "floating"]
+    listed = [entry for network in extra["addresses"].values() for entry in network]
+    floating = [entry["addr"] for entry in listed if entry.get("OS-EXT-IPS:type") == "floating"]
     private = [ip for ip in node.private_ips if ip not in floating]
     return replace(machine, public_ips=[*floating, *node.public_ips], private_ips=private)

@@ -96,7 +96,9 @@ class Resource:
         """
         types = {PUBLIC: self.public_ips, PRIVATE: self.private_ips}
         ips = types.get(self.tags.get(ADDRESS_TYPE_TAG, ""), [*self.public_ips, *self.private_ips])
-        return min(ips, key=lambda ip: ":" in ip, default="") if self.life is Life.RUNNING else ""
+        if self.life is not Life.RUNNING:
+            return ""
+        return min(ips, key=lambda ip: ":" in ip, default="")
 
     @property
     def name(self) -> str:
@@ -105,7 +107,10 @@ class Resource:
 
 
 class Provider(ABC):
-    """One account of a cloud. Methods that take a driver block, and run in several threads at once."""
+    """The code for one cloud's API, with the credentials of one account in `arguments`.
+
+    Methods that take a driver block, and run in several threads at once.
+    """
 
     name: ClassVar[str]
     driver_class: ClassVar[Any]
@@ -115,7 +120,6 @@ class Provider(ABC):
     """Options of the driver whose names do not begin with `ex_`."""
 
     def __init__(self, arguments: Mapping[str, str]) -> None:
-        """`arguments` are the credentials."""
         self._arguments = arguments
         self._choices: dict[str, Sequence[Any]] = {}
 

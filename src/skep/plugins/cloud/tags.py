@@ -13,13 +13,16 @@ import msgspec
 
 PREFIX = "skep-tags-"
 CHUNK_CHARS = 60
-"""The strictest clouds limit label values to 63 characters."""
+"""Length of a packed label's value. The strictest clouds limit label values to 63 characters."""
 
 _FORBIDDEN = re.compile(r"[^a-z0-9_-]")
 
 
 def packed(tags: Mapping[str, str]) -> dict[str, str]:
-    """Labels `skep-tags-00`, `skep-tags-01`, …: lower case letters, digits and dashes in names and values."""
+    """Encode tags as Base32 in the labels `skep-tags-00`, `skep-tags-01`, and so on.
+
+    Their names and values have only lower case letters, digits and dashes.
+    """
     text = msgspec.json.encode(dict(sorted(tags.items())))
     code = base64.b32encode(text).decode().rstrip("=").lower()
     chunks = [code[start : start + CHUNK_CHARS] for start in range(0, len(code), CHUNK_CHARS)]

@@ -143,12 +143,13 @@ CAPABILITIES = (
 """Capabilities for a nested engine, on hosts that lack some other capability and so refuse `privileged`."""
 
 STOP_GRACE_S = 15
-"""The nested engine gives its own containers 10 s."""
+"""Grace period for stopping a machine. The nested engine gives its own containers 10 s."""
 
 
 QUICK_DNS = ("timeout:1", "attempts:2")
-"""Without a name server, a registry lookup fails after 4 s instead of 20 s, and the local image is used.
+"""Resolver options with short timeouts.
 
+Without a name server, a registry lookup fails after 4 s instead of 20 s, and the local image is used.
 The engine does this lookup for each service and before each task.
 """
 
@@ -237,7 +238,7 @@ class EngineEndpoints:
         """Stamps of the sockets that accepted a connection, by machine."""
         self._detached: dict[str, str] = {}
         """Container IDs of detached machines."""
-        self._asked: dict[str, float] = {}
+        self._probed_s: dict[str, float] = {}
 
     def is_detached(self, machine: str, container: Container | None) -> bool:
         """Whether the machine runs with a folder that was removed or replaced."""
@@ -255,19 +256,24 @@ class EngineEndpoints:
 
     async def look(self, containers: Mapping[str, Container], booting: Iterable[str]) -> None:
         """Probe the running machines whose socket is missing."""
-        running = {name: one for name, one in containers.items() if one.state == "running" and name not in booting}
+        running = {
+            name: container
+            for name, container in containers.items()
+            if container.state == "running" and name not in booting
+        }
         for name in set(self._detached) - running.keys():
             del self._detached[name]
         lost = [name for name in running if not self._has_socket(name) and self._is_due(name, running[name])]
-        await asyncio.gather(*(self._reach(name, running[name]) for name in lost))
+        await asyncio.gather(*(self._probe(name, running[name]) for name in lost))
 
     def _is_due(self, machine: str, container: Container) -> bool:
+        """Whether to probe the machine now. If so, the next probe must wait for PROBE_RETRY_S."""
         if self._detached.get(machine) == container.id:
             return False
         now_s = self._clock.monotonic_s()
-        if now_s - self._asked.get(machine, -PROBE_RETRY_S) < PROBE_RETRY_S:
+        if now_s - self._probed_s.get(machine, -PROBE_RETRY_S) < PROBE_RETRY_S:
             return False
-        self._asked[machine] = now_s
+        self._probed_s[machine] = now_s
         return True
 
     def _has_socket(self, machine: str) -> bool:
@@ -277,15 +283,15 @@ class EngineEndpoints:
             status = path.lstat()
         except OSError:
             return False
-        mark = (status.st_ino, status.st_mtime_ns)
-        if self._sockets.get(machine) != mark:
+        stamp = (status.st_ino, status.st_mtime_ns)
+        if self._sockets.get(machine) != stamp:
             if not _listens(path):
                 return False
-            self._sockets[machine] = mark
+            self._sockets[machine] = stamp
         self._detached.pop(machine, None)
         return True
 
-    async def _reach(self, machine: str, container: Container) -> None:
+    async def _probe(self, machine: str, container: Container) -> None:
         """Mark the machine detached if it responds only through exec. Engines open all sockets before responding."""
         engine = self._engines.engine(f"exec://{machine}/{self._engine.endpoint}")
         asked = asyncio.create_task(engine.info())
@@ -310,9 +316,9 @@ class EngineEndpoints:
 def _restore_folder(folder: Folder, info: EngineInfo) -> None:
     """Recreate the directory for the next start, and restore the lost Swarm tags from the machine's engine."""
     folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), CLUSTER_TAG: info.cluster_id}
+    from_engine = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), CLUSTER_TAG: info.cluster_id}
     known = folder.tags()
-    tags = {name: value for name, value in told.items() if value} | dict(known)
+    tags = {name: value for name, value in from_engine.items() if value} | dict(known)
     if tags != known:
         folder.write_tags(tags)
 
@@ -332,7 +338,7 @@ def _listens(path: Path) -> bool:
 # --- Containers
 
 BOOT_TIMEOUT_S = 60.0
-"""A nested engine responds after 1 to 2 s, or about 15 s when ten start on two cores."""
+"""Timeout for a nested engine's first response. It takes 1 to 2 s, or about 15 s when ten start on two cores."""
 POLL_S = 0.05
 ALIVE_POLL_S = 0.5
 """How often to check that a starting machine still runs. Kept low, because the host's engine is busy then."""
@@ -434,13 +440,13 @@ class Containers:
         """
         inner = self._engines.engine(f"unix://{folder.socket}")
         end_s = self._clock.monotonic_s() + BOOT_TIMEOUT_S
-        look_s = self._clock.monotonic_s() + ALIVE_POLL_S
+        check_at_s = self._clock.monotonic_s() + ALIVE_POLL_S
         while (now_s := self._clock.monotonic_s()) < end_s:
             if folder.socket.exists() and await _answers(inner):
                 return
-            if now_s >= look_s:
+            if now_s >= check_at_s:
                 await self._check_alive(name, since_s)
-                look_s = now_s + ALIVE_POLL_S
+                check_at_s = now_s + ALIVE_POLL_S
             await self._clock.sleep(POLL_S)
         raise UnavailableError(f"the engine of machine {name} did not respond within {BOOT_TIMEOUT_S:g} s of its start")
 

@@ -35,7 +35,7 @@ from skep.ports import Clock, Engine, Engines
 # --- Copying images from the host to machines
 
 DONOR_S = 10.0
-"""How long a machine may take to say whether it has a build."""
+"""How long a machine may take to say whether it has a build, an image that is named by its ID."""
 
 
 def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[str, str]) -> list[str]:
@@ -48,7 +48,7 @@ def _absent(images: Sequence[str], host: Mapping[str, str]) -> list[str]:
     return [image for image in images if normal(image) not in host]
 
 
-async def _held(engine: Engine, images: Sequence[str]) -> Mapping[str, str]:
+async def _image_ids(engine: Engine, images: Sequence[str]) -> Mapping[str, str]:
     """Return the engine's image IDs by tag. IDs among `images` map to themselves, if the engine has them."""
     builds = {image: image for image in images if is_id(image) and await engine.image(image)}
     return {**await engine.image_ids(), **builds}
@@ -59,7 +59,7 @@ async def _held(engine: Engine, images: Sequence[str]) -> Mapping[str, str]:
 INIT_WAIT_S = 60.0
 """How long provision waits for Init, so that it returns a working machine. A join takes under 1 s."""
 ADDRESS_ATTEMPTS = 5
-"""Another container can take an address between the check and the start."""
+"""How many addresses to try. Another container can take an address between the check and the start."""
 RECONNECT_S = 1.0
 LISTED_S = 0.3
 """Delay before forwarding an event. Docker Engine 20.10 reports an exit a few milliseconds before its list shows it.
@@ -81,7 +81,16 @@ def host_routes() -> Sequence[Route]:
 
 
 class DockerInstances:
-    """InstancePlugin, Bootable, Startable, Reachable, HoldsImages, Watchable and Places of ports.py."""
+    """Creates machines as containers on the host's engine, and copies images into them.
+
+    Implements InstancePlugin, Bootable, Startable, Reachable, HoldsImages, Watchable, ChecksLogicalIds, HoldsAddresses
+    and ChecksGroupConflicts of ports.py.
+
+    `engine` is the host's engine. `node_image` returns the default machine image, building it if needed.
+    Machine folders are in `state_dir`/m. Subnets must not overlap the host's `routes`. `lenient` ignores unknown
+    properties, as InfraKit does. `cgroup_version` saves a GET /info, which Engine 20.10 blocks for 10 s while its
+    look-up of a registry gets no answer.
+    """
 
     def __init__(
         self,
@@ -96,12 +105,6 @@ class DockerInstances:
         lenient: bool = False,
         cgroup_version: str = "",
     ) -> None:
-        """`engine` is the host's engine. `node_image` returns the default machine image, building it if needed.
-
-        Machine folders are in `state_dir`/m. Subnets must not overlap the host's `routes`. `lenient` ignores unknown
-        properties, as InfraKit does. `cgroup_version` saves a GET /info, which Engine 20.10 blocks for 10 s while its
-        look-up of a registry gets no answer.
-        """
         self._lenient = lenient
         self._engine = engine
         self._controller = controller
@@ -113,6 +116,7 @@ class DockerInstances:
         self._containers = Containers(engine, engines, controller, state_dir, clock, self._endpoints, cgroup_version)
         self._booting: set[str] = set()
         self._loaded: dict[tuple[str, str], tuple[str, str]] = {}
+        """For each machine and image, the IDs on the host and on the machine after the last copy."""
         self._aliases: set[str] = set()
         self._scripts: dict[str, str] = {}
         """Init scripts of machines that have not run theirs yet, to keep their secrets out of errors."""
@@ -238,12 +242,12 @@ class DockerInstances:
     async def _await_init(self, name: str, folder: Folder) -> None:
         """Wait up to INIT_WAIT_S for Init. Raise RejectedError if it fails; the next provision reruns it."""
         deadline_s = self._clock.monotonic_s() + INIT_WAIT_S
-        look_s = self._clock.monotonic_s() + LOST_POLL_S
+        check_at_s = self._clock.monotonic_s() + LOST_POLL_S
         while self._clock.monotonic_s() < deadline_s:
-            if self._clock.monotonic_s() >= look_s:
+            if self._clock.monotonic_s() >= check_at_s:
                 if name not in await self._machines():
                     raise UnavailableError(f"machine {name} and its disk were removed while Init was running")
-                look_s = self._clock.monotonic_s() + LOST_POLL_S
+                check_at_s = self._clock.monotonic_s() + LOST_POLL_S
             if folder.is_done:
                 folder.forget_init()
                 self._scripts.pop(name, None)
@@ -307,15 +311,18 @@ class DockerInstances:
         # Without the folder, the result of Init is unknown. Assume success and let the flavor judge the health.
         done = folder.is_done or self._endpoints.is_detached(machine.name, container)
         life = life_of(state, booting=machine.name in self._booting, done=done)
+        tags = machine.tags | dict(folder.tags())
+        if life is Life.PENDING and state != "paused":
+            detail = folder.failure(self._scripts.get(machine.name))
+        else:
+            detail = _stopped_detail(container)
         return InstanceDescription(
             id=machine.name,
             logical_id=machine.logical_id,
-            tags={k: v for k, v in (machine.tags | dict(folder.tags())).items() if k != HOME_TAG},
+            tags={name: value for name, value in tags.items() if name != HOME_TAG},
             life=life,
             created_s=container.created_s if container else 0.0,
-            detail=folder.failure(self._scripts.get(machine.name))
-            if life is Life.PENDING and state != "paused"
-            else _stopped_detail(container),
+            detail=detail,
         )
 
     def _folder(self, name: str) -> Folder:
@@ -325,15 +332,18 @@ class DockerInstances:
         return self._endpoints.url(instance) if self._folder(instance).path.is_dir() else None
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
-        host = await _held(self._engine, images)
-        held = await _held(self._endpoints.inner(instance), images)
+        host = await _image_ids(self._engine, images)
+        held = await _image_ids(self._endpoints.inner(instance), images)
         stale = [*self._stale(instance, images, host, held), *await self._donors(images, {**host, **held})]
         return [
             image for image in images if image in stale or (normal(image) in host and self._lacks_alias(image, held))
         ]
 
     async def _donors(self, images: Sequence[str], known: Mapping[str, str]) -> dict[str, Engine]:
-        """A machine's engine for each ID that is not `known`. Another image store on the host uses other IDs."""
+        """Find a machine to copy from, for each image ID that is not `known`. Returns their engines by ID.
+
+        The host may lack such an ID, because another image store uses other IDs.
+        """
         builds = [image for image in images if is_id(image) and image not in known]
         containers = await self._containers.all() if builds else {}
         donors: dict[str, Engine] = {}
@@ -343,13 +353,16 @@ class DockerInstances:
                 async with asyncio.timeout(DONOR_S):
                     donors.update({build: engine for build in builds if await engine.image(build)})
 
-        await asyncio.gather(
-            *(ask(self._endpoints.inner(n)) for n, one in containers.items() if one.state == "running")
-        )
+        running = [name for name, container in containers.items() if container.state == "running"]
+        await asyncio.gather(*(ask(self._endpoints.inner(name)) for name in running))
         return donors
 
     def _lacks_alias(self, image: str, held: Mapping[str, str]) -> bool:
-        """Once any machine has an image's alias, all need it. Until then, those of skep 0.1.0 are left alone."""
+        """Whether a machine with the images `held` still needs this image's alias, a name that no registry is asked
+        for.
+
+        Once any machine has an image's alias, all need it. Until then, those of skep 0.1.0 are left alone.
+        """
         name = alias(image)
         if name in held:
             self._aliases.add(name)
@@ -358,26 +371,27 @@ class DockerInstances:
     def _stale(
         self, instance: str, images: Sequence[str], host: Mapping[str, str], held: Mapping[str, str]
     ) -> list[str]:
+        """Return the images that differ from the host's, unless their IDs are those that the last copy left."""
         different = outdated(images, host, held)
         return [image for image in different if self._loaded.get((instance, image)) != _ids(image, host, held)]
 
     async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
-        return _absent(images, await _held(self._engine, images))
+        return _absent(images, await _image_ids(self._engine, images))
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
-        host = await _held(self._engine, images)
+        host = await _image_ids(self._engine, images)
         donors = await self._donors(images, host)
         if absent := _absent([image for image in images if image not in donors], host):
             raise RejectedError(f"this host's engine has no image {', '.join(absent)}: pull or build it there first")
         inner = self._endpoints.inner(instance)
         for build, donor in donors.items():
             await inner.load_images(donor.save_images([build]))
-        if stale := self._stale(instance, images, host, await _held(inner, images)):
+        if stale := self._stale(instance, images, host, await _image_ids(inner, images)):
             await inner.load_images(self._engine.save_images([normal(image) for image in stale]))
         for image in filter(alias, images):
             await inner.tag_image(normal(image), alias(image))
             self._aliases.add(alias(image))
-        held = await _held(inner, images)
+        held = await _image_ids(inner, images)
         # Different image stores give one image different IDs. Remember the pair as equal.
         self._loaded.update({(instance, image): _ids(image, host, held) for image in images})
 

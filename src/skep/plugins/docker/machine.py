@@ -32,7 +32,7 @@ LOGICAL_ID_LABEL = "skep.logical-id"
 RECORD_LABEL = "skep.machine"
 
 SHORT_DIGITS = 12
-"""48 bits of a hash, enough to avoid collisions within one controller."""
+"""Hexadecimal digits of the hash in a machine's name. 48 bits avoid collisions within one controller."""
 HOSTNAME_MAX = 63
 HOME_TAG = "skep.state-dir"
 """The state directory that holds the machine's folder. It identifies the owning server."""
@@ -103,13 +103,16 @@ _OURS = re.compile(rf"\.?([0-9a-f]{{{SHORT_DIGITS}}})({re.escape(TAGS_SUFFIX)}(\
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """STATE/m/<digits>, mounted into the machine. The tags file is next to it, out of the machine's reach."""
+    """A machine's private folder, STATE/m/<digits>, which is mounted into the machine.
+
+    The tags file is next to it, out of the machine's reach.
+    """
 
     path: Path
 
     @classmethod
     def of(cls, state_dir: Path, machine: str) -> "Folder":
-        """Raise RejectedError if the socket's path would be too long."""
+        """Return a machine's folder. Raise RejectedError if the socket's path would be too long."""
         folder = cls(state_dir / "m" / machine[-SHORT_DIGITS:])
         if len(os.fsencode(folder.socket)) > SOCKET_PATH_MAX:
             raise RejectedError(
@@ -189,7 +192,7 @@ class Folder:
 # --- Properties
 
 MEMORY_MIN_BYTES = 128 * 1024**2
-"""The machine's own engine and containerd take some 100 MiB."""
+"""The lowest memory limit. The machine's own engine and containerd take some 100 MiB."""
 
 _NO_CONTAINERS = "not supported: this plugin creates machines with their own engine, not arbitrary containers."
 
@@ -218,7 +221,10 @@ class _Network(Properties):
 
 
 class _Docker(Properties):
-    """All fields are optional. `memory` and `cpus` limit the whole machine; 0 is no limit."""
+    """The plugin's properties as written.
+
+    All fields are optional. `memory` and `cpus` limit the whole machine; 0 is no limit.
+    """
 
     image: Annotated[str, Meta(min_length=1)] | None = None
     network: _Network = _Network()

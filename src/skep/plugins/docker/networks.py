@@ -21,7 +21,7 @@ ROUTES_FILE = "/proc/net/route"
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One route of the host."""
+    """A route of the host, which a new subnet must not overlap."""
 
     interface: str
     subnet: IPv4Network
@@ -129,10 +129,12 @@ class Networks:
         if wanted.subnet is None:
             return []
         networks = await self._engine.networks()
-        known = [subnet for n in networks if n.name == wanted.name for subnet in subnets_of(n)]
+        known = [subnet for item in networks if item.name == wanted.name for subnet in subnets_of(item)]
         if known and wanted.subnet not in known:
-            told = f"the docker network {wanted.name!r} has the subnet {known[0]}: use that subnet or another network"
-            return [Fault(told, "Network.Subnet")]
+            message = (
+                f"the docker network {wanted.name!r} has the subnet {known[0]}: use that subnet or another network"
+            )
+            return [Fault(message, "Network.Subnet")]
         taken = overlap(wanted.subnet, wanted.name, networks, self._routes())
         return [Fault(f"{wanted.subnet} {taken}: choose another", "Network.Subnet")] if taken else []
 
@@ -141,12 +143,17 @@ class Networks:
         subnet = wanted.subnet or await self._known_subnet(wanted.name)
         if subnet is None:
             return []
-        addresses = ((place, as_address(text)) for place, text in enumerate(logical_ids))
-        told = ((place, a, misplaced(a, subnet)) for place, a in addresses if a is not None)
-        return [Fault(f"{address} {why}", f"Allocation.LogicalIDs[{place}]") for place, address, why in told if why]
+        faults = []
+        for index, logical_id in enumerate(logical_ids):
+            address = as_address(logical_id)
+            if address is None:
+                continue
+            if why := misplaced(address, subnet):
+                faults.append(Fault(f"{address} {why}", f"Allocation.LogicalIDs[{index}]"))
+        return faults
 
     async def _known_subnet(self, name: str) -> IPv4Network | None:
-        subnets = [subnet for n in await self._engine.networks() if n.name == name for subnet in subnets_of(n)]
+        subnets = [subnet for item in await self._engine.networks() if item.name == name for subnet in subnets_of(item)]
         return subnets[0] if subnets else None
 
     async def ensure(self, wanted: WantedNetwork) -> IPv4Network:
@@ -173,9 +180,8 @@ class Networks:
             address for item in await self._engine.networks() if item.name == network for address in item.addresses
         }
         records = [machine_of(volume.labels) for volume in await self._engine.volumes({CONTROLLER_LABEL: ""})]
-        return attached | {
-            item.address for item in records if item and item.network == network and item.name != machine
-        }
+        reserved = {item.address for item in records if item and item.network == network and item.name != machine}
+        return attached | reserved
 
     async def remove_unused(self, name: str, but_for: str) -> None:
         """Remove this controller's network if no machine other than `but_for` uses it."""
@@ -190,11 +196,11 @@ class Networks:
 
     async def remove_all(self) -> list[str]:
         """Remove this controller's unused networks, and return their names."""
-        ours = [n for n in await self._engine.networks() if n.labels.get(CONTROLLER_LABEL) == self._controller]
+        ours = [item for item in await self._engine.networks() if item.labels.get(CONTROLLER_LABEL) == self._controller]
         return [network.name for network in ours if await self._remove(network)]
 
     async def _remove(self, network: Network) -> bool:
-        """Return False if a foreign container still uses the network."""
+        """Remove a network. Return False if a foreign container still uses it."""
         try:
             await self._engine.remove_network(network.id)
         except ConflictError:
@@ -207,10 +213,10 @@ def clash(one: WantedNetwork, other: WantedNetwork) -> str:
     if one.subnet is None or other.subnet is None:
         return ""
     if one.name == other.name:
-        told = f"the network {one.name} can't have the subnets {one.subnet} and {other.subnet}"
-        return told if one.subnet != other.subnet else ""
-    told = f"the subnet {one.subnet} of the network {one.name} overlaps {other.subnet} of the network {other.name}"
-    return told if one.subnet.overlaps(other.subnet) else ""
+        message = f"the network {one.name} can't have the subnets {one.subnet} and {other.subnet}"
+        return message if one.subnet != other.subnet else ""
+    message = f"the subnet {one.subnet} of the network {one.name} overlaps {other.subnet} of the network {other.name}"
+    return message if one.subnet.overlaps(other.subnet) else ""
 
 
 def _usable(network: Network, wanted: WantedNetwork) -> IPv4Network:

@@ -42,16 +42,17 @@ class ComboProperties(Properties):
 
 
 Part = tuple[FlavorPlugin, RawJson]
+"""A flavor of the combo, with its own properties."""
 
 
 class ComboFlavor:
-    """A FlavorPlugin that delegates to other flavors. It joins a Swarm if one of them does."""
+    """A FlavorPlugin that delegates to other flavors. It joins a Swarm if one of them does.
+
+    `plugins` looks up the other flavors. `name` is this plugin's name, used to detect nested combos.
+    `lenient` ignores unknown fields, as InfraKit does.
+    """
 
     def __init__(self, plugins: Plugins, name: str = "flavor-combo", *, lenient: bool = False, depth: int = 0) -> None:
-        """`plugins` looks up the other flavors. `name` is this plugin's name, used to detect nested combos.
-
-        `lenient` ignores unknown fields, as InfraKit does.
-        """
         self._plugins = plugins
         self._name = name
         self._lenient = lenient
@@ -113,29 +114,40 @@ class ComboFlavor:
 
     def membership(self, properties: RawJson) -> Membership | None:
         """Return the membership of the first flavor that joins a Swarm."""
-        found = self._joins(properties)
-        membership = found[0].membership(found[1]) if found else None
+        found = self._joining_part(properties)
+        if found is None:
+            return None
+        flavor, own = found
+        membership = flavor.membership(own)
         return membership and replace(membership, init_fields=("Flavors",))
 
     def lasting(self, properties: RawJson) -> RawJson:
         """Leave out the properties that the Swarm flavor changes in place."""
-        found = self._joins(properties)
-        if found is None or not can(found[0], UpdatesInPlace):
+        found = self._joining_part(properties)
+        if found is None:
             return properties
-        own = _decoded(found[1])
-        lasting = _decoded(found[0].lasting(found[1]))
+        flavor, own = found
+        if not can(flavor, UpdatesInPlace):
+            return properties
+        whole = _decoded(own)
+        lasting = _decoded(flavor.lasting(own))
+        # The hook sees every JSON object, so it finds the flavor's properties at any depth.
         swapped = json.loads(
-            properties.decode(errors="replace"), object_hook=lambda one: lasting if one == own else one
+            properties.decode(errors="replace"), object_hook=lambda value: lasting if value == whole else value
         )
         return RawJson(json.dumps(swapped).encode())
 
     async def strays(
         self, properties: RawJson, group: str, instances: Sequence[InstanceDescription], *, removed: bool = False
     ) -> Sequence[InstanceDescription]:
-        found = self._joins(properties)
-        return await found[0].strays(found[1], group, instances, removed=removed) if found else ()
+        found = self._joining_part(properties)
+        if found is None:
+            return ()
+        flavor, own = found
+        return await flavor.strays(own, group, instances, removed=removed)
 
-    def _joins(self, properties: RawJson) -> tuple[Joins, RawJson] | None:
+    def _joining_part(self, properties: RawJson) -> tuple[Joins, RawJson] | None:
+        """Return the first flavor that joins a Swarm, with its properties. None also if a flavor is missing."""
         try:
             parts = self._parts(properties)
         except NotFoundError:
@@ -172,7 +184,7 @@ def _parse(properties: RawJson, lenient: bool) -> ComboProperties:
 
 
 def _init(before: InstanceSpec, made: InstanceSpec) -> str:
-    """Keep the previous Init in front if the flavor dropped it, as InfraKit's swarm flavor does."""
+    """Return the flavor's Init. If it dropped the previous Init, as InfraKit's swarm flavor does, put that in front."""
     kept = not before.init or f"\n{before.init}\n" in f"\n{made.init}\n"
     return made.init if kept else after(before.init, made.init)
 

@@ -1,4 +1,8 @@
-"""Flavor `swarm`: initialises or joins a Swarm, reports node health and drains nodes."""
+"""Flavor `swarm`: initialises or joins a Swarm, reports node health and drains nodes.
+
+Inside the server, the controller tells it where each cluster is. As a program, or if the spec has `Host`, it finds the
+Swarm through a `HostCluster`.
+"""
 
 import asyncio
 import json
@@ -52,14 +56,14 @@ STOPPED_TIMEOUT_FACTOR = 0.25
 """Scales the timeout while a stopped machine waits for its restart."""
 
 LIST_TIMEOUT_MAX_S = 30.0
-"""The timeout doubles after each expiry, up to this limit, because a busy host may be slow."""
+"""The longest timeout for listing nodes. It doubles after each expiry, because a busy host may be slow."""
 
 SHARED_S = 1.0
 """How long one node list answers for all machines, since InfraKit's group plugin asks for each separately."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Reading:
+class _NodeListing:
     """A Swarm's nodes, or the error of listing them. `instances` are the machines that they were listed for."""
 
     outcome: NodeIndex | SkepError
@@ -72,7 +76,13 @@ def _random_id() -> str:
 
 
 class SwarmFlavor:
-    """Implements FlavorPlugin and Joins. Only reads cluster state: the controller picks the first manager."""
+    """A flavor that makes machines managers or workers of a Swarm. Implements FlavorPlugin and Joins.
+
+    It only reads cluster state: the controller picks the first manager.
+
+    `random` adds jitter to retries. `new_id` generates the association ID, which links a machine to its node, for
+    machines without a request tag. `lenient` ignores unknown fields and uses InfraKit's error texts.
+    """
 
     def __init__(
         self,
@@ -85,10 +95,6 @@ class SwarmFlavor:
         *,
         lenient: bool = False,
     ) -> None:
-        """`random` adds jitter to retries. `new_id` generates association IDs for machines without a request tag.
-
-        `lenient` ignores unknown fields and uses InfraKit's error texts.
-        """
         self._clusters = clusters
         self._fetch = fetch
         self._lenient = lenient
@@ -96,9 +102,9 @@ class SwarmFlavor:
         self._timeouts_s: dict[str, float] = {}
         self._silent: dict[str, dict[str, float]] = {}
         """For each cluster, when each node that has not reported was first seen."""
-        self._readings: dict[tuple[str, str], _Reading] = {}
-        self._reading: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
-        """Both by the spec's Host and the cluster's name."""
+        # Both by the spec's Host and the cluster's name.
+        self._listings: dict[tuple[str, str], _NodeListing] = {}
+        self._listing_locks: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._engines = engines
         self._clock = clock
         self._random = random or Random()
@@ -114,14 +120,20 @@ class SwarmFlavor:
             await check_template(self._fetch, wanted.init_script_template_url, *samples)
 
     def membership(self, properties: RawJson) -> Membership:
-        """For managers, an empty cluster name means the cluster named after their group."""
+        """Return the machines' role and cluster.
+
+        For managers, an empty cluster name means the cluster named after their group.
+        """
         wanted = read_swarm(properties, self._lenient)
         return Membership(
             wanted.role, wanted.cluster, bool(wanted.host), wanted.node_labels, wanted.init_fields, wanted.address_pool
         )
 
     def lasting(self, properties: RawJson) -> RawJson:
-        """Node labels change in place, and new machines would not change the address pool of their Swarm."""
+        """Return only the properties whose change requires a new machine.
+
+        Node labels change in place, and new machines would not change the address pool of their Swarm.
+        """
         given = json.loads(properties.decode(errors="replace"))
         if not isinstance(given, dict):
             return properties
@@ -140,18 +152,16 @@ class SwarmFlavor:
         association = association_of(spec.tags) or self._new_id()
         labels = _engine_labels(wanted, spec, association)
         check_labels(labels)
+        cluster_tag = {CLUSTER_TAG: joining.state.id} if joining.state.id else {}
         return replace(
             spec,
             init=await self._init(wanted, properties, spec, allocation, joining, labels),
-            tags={
-                **spec.tags,
-                ASSOCIATION: association,
-                **({CLUSTER_TAG: joining.state.id} if joining.state.id else {}),
-            },
+            tags={**spec.tags, ASSOCIATION: association, **cluster_tag},
             attachments=spec.attachments + attachments_of(wanted.attachments, spec.logical_id),
         )
 
     async def _joining(self, wanted: SwarmProperties, spec: InstanceSpec) -> "_Joining":
+        """Find out how the machine enters its Swarm. The errors of a HostCluster get InfraKit's prefix."""
         clusters = self._clusters_for(wanted)
         name = self._name(wanted, spec.tags)
         if not isinstance(clusters, HostCluster):
@@ -173,15 +183,18 @@ class SwarmFlavor:
         """Return the built-in script, or render the user's template with the same data."""
         # InfraKit's machines may have an Engine from before address pools.
         free = "" if self._lenient else free_pool(ranges([wanted.advertise, *allocation.logical_ids]))
-        way = replace(joining.way, address_pool=wanted.address_pool or free)
+        target = replace(joining.target, address_pool=wanted.address_pool or free)
         if not wanted.init_script_template_url:
-            return _script(wanted, labels, way, spec.init)
-        script = _script(wanted, labels, way)
+            return _script(wanted, labels, target, spec.init)
+        script = _script(wanted, labels, target)
         values = template_values(properties, spec, allocation) | _swarm_values(joining, labels, script)
         return after(spec.init, await script_of(self._fetch, wanted.init_script_template_url, values))
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """Report "has not joined" until the cluster exists. Raise UnavailableError if it is unreachable."""
+        """Return the health of each machine's node.
+
+        It is "has not joined" until the cluster exists. Raise UnavailableError if the cluster is unreachable.
+        """
         if not instances:
             return []
         wanted = read_swarm(properties, self._lenient)
@@ -199,38 +212,42 @@ class SwarmFlavor:
         """
         swarm = (wanted.host, self._name(wanted, instances[0].tags))
         if not isinstance(self._clusters, HostCluster):
-            reading = self._readings.pop(swarm, None)
-            if reading is None or reading.instances is not instances or not self._is_recent(reading):
-                reading = await self._read(wanted, instances)
+            listing = self._listings.pop(swarm, None)
+            if listing is None or listing.instances is not instances or not self._is_recent(listing):
+                listing = await self._read(wanted, instances)
         else:
-            async with self._reading[swarm]:
-                reading = self._readings.get(swarm)
-                if reading is None or not self._is_recent(reading):
-                    reading = await self._read(wanted, instances)
-                    self._readings[swarm] = reading
-        if isinstance(reading.outcome, SkepError):
-            raise reading.outcome
-        return reading.outcome
+            async with self._listing_locks[swarm]:
+                listing = self._listings.get(swarm)
+                if listing is None or not self._is_recent(listing):
+                    listing = await self._read(wanted, instances)
+                    self._listings[swarm] = listing
+        if isinstance(listing.outcome, SkepError):
+            raise listing.outcome
+        return listing.outcome
 
-    def _is_recent(self, reading: _Reading) -> bool:
-        return self._clock.monotonic_s() - reading.at_s < SHARED_S
+    def _is_recent(self, listing: _NodeListing) -> bool:
+        return self._clock.monotonic_s() - listing.at_s < SHARED_S
 
-    async def _read(self, wanted: SwarmProperties, instances: Sequence[InstanceDescription]) -> _Reading:
+    async def _read(self, wanted: SwarmProperties, instances: Sequence[InstanceDescription]) -> _NodeListing:
         outcome: NodeIndex | SkepError
         try:
             outcome = NodeIndex(await self._nodes(wanted, instances[0].tags, instances))
         except SkepError as error:
             outcome = error
-        return _Reading(outcome, self._clock.monotonic_s(), instances)
+        return _NodeListing(outcome, self._clock.monotonic_s(), instances)
 
     async def _nodes(
         self, wanted: SwarmProperties, tags: Mapping[str, str], instances: Sequence[InstanceDescription] = ()
     ) -> Sequence[Node]:
-        """Raise NotReadyError if the cluster was never initialised, or UnavailableError if it is unreachable."""
+        """List the Swarm's nodes, with a timeout that doubles after each expiry.
+
+        Raise NotReadyError if the cluster was never initialised, or UnavailableError if it is unreachable.
+        """
         clusters = self._clusters_for(wanted)
         name = self._name(wanted, tags)
         timeout_s = self._timeouts_s.pop(name, LIST_TIMEOUT_S)
-        limit_s = timeout_s * (STOPPED_TIMEOUT_FACTOR if any(one.life is Life.STOPPED for one in instances) else 1.0)
+        is_any_stopped = any(instance.life is Life.STOPPED for instance in instances)
+        limit_s = timeout_s * STOPPED_TIMEOUT_FACTOR if is_any_stopped else timeout_s
         try:
             if isinstance(clusters, HostCluster):  # it tries hosts in turn, and each dead host has its own timeout
                 return await clusters.nodes()
@@ -249,12 +266,13 @@ class SwarmFlavor:
     async def strays(
         self, properties: RawJson, group: str, instances: Sequence[InstanceDescription], *, removed: bool = False
     ) -> Sequence[InstanceDescription]:
+        """Return the group's nodes that have no machine, and keep the node list for the `healthy` that follows."""
         wanted = read_swarm(properties, self._lenient)
         nodes = await self._nodes(wanted, {GROUP_TAG: group}, instances)
         founder = wanted.role is Role.MANAGER and not isinstance(self._clusters_for(wanted), HostCluster)
         name = self._name(wanted, {GROUP_TAG: group})
         now_s = self._clock.monotonic_s()
-        self._readings[wanted.host, name] = _Reading(NodeIndex(nodes), now_s, instances)
+        self._listings[wanted.host, name] = _NodeListing(NodeIndex(nodes), now_s, instances)
         silent = silent_since(nodes, self._silent.get(name, {}), now_s)
         self._silent[name] = silent
         stillborn = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
@@ -275,7 +293,7 @@ class SwarmFlavor:
             await self._check_unreachable(wanted, instance)
         removal = NodeRemoval(clusters, name, self._clock, self._random, advance)
         await removal.leave(instance, request)
-        self._readings.pop((wanted.host, name), None)
+        self._listings.pop((wanted.host, name), None)
 
     async def _check_unreachable(self, wanted: SwarmProperties, instance: InstanceDescription) -> None:
         """Raise NotReadyError while a manager without a machine is reachable.
@@ -283,14 +301,14 @@ class SwarmFlavor:
         The machine list may be stale, or the manager may run outside skep. A dead manager becomes unreachable within a
         second (semantics.md N10).
         """
-        alive = [
-            n for n in nodes_of(instance, await self._nodes(wanted, instance.tags)) if n.reachability == "reachable"
-        ]
+        nodes = await self._nodes(wanted, instance.tags)
+        alive = [node for node in nodes_of(instance, nodes) if node.reachability == "reachable"]
         if alive:
             name = alive[0].name
             raise NotReadyError(f"manager {name} has no machine in this group, but is still reachable in its Swarm")
 
     def _clusters_for(self, wanted: SwarmProperties) -> Clusters:
+        """Return the access to the Swarm: through the spec's Host, or else the one that this flavor was given."""
         if wanted.host:
             return self._hosted.setdefault(wanted.host, HostCluster(self._engines, [wanted.host], self._clock))
         if isinstance(self._clusters, HostCluster) and wanted.role is Role.MANAGER and wanted.swarm_join_ip:
@@ -320,7 +338,7 @@ class _Joining:
     """The data that a machine needs to enter the Swarm. `tokens` are empty for the first manager."""
 
     state: ClusterState
-    way: JoinTarget
+    target: JoinTarget
     tokens: JoinTokens = field(default=JoinTokens("", ""), repr=False)
 
 
@@ -341,9 +359,9 @@ async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_
     return _Joining(state, JoinTarget(logical_id, tuple(node.manager_addr for node in leader_first), token), tokens)
 
 
-def _script(wanted: SwarmProperties, labels: Mapping[str, str], way: JoinTarget, prefix: str = "") -> str:
-    way = replace(way, advertise=wanted.advertise)
-    return init_script(labels, ASSOCIATION, wanted.docker_restart_command, way, prefix)
+def _script(wanted: SwarmProperties, labels: Mapping[str, str], target: JoinTarget, prefix: str = "") -> str:
+    target = replace(target, advertise=wanted.advertise)
+    return init_script(labels, ASSOCIATION, wanted.docker_restart_command, target, prefix)
 
 
 def _swarm_values(joining: _Joining, labels: Mapping[str, str], script: str) -> dict[str, object]:
@@ -351,7 +369,7 @@ def _swarm_values(joining: _Joining, labels: Mapping[str, str], script: str) -> 
     return {
         "INFRAKIT_LABELS": [f"{name}={value}" for name, value in labels.items()],
         "SWARM_INITIALIZED": bool(joining.state.id),
-        "SWARM_MANAGER_ADDR": next(iter(joining.way.managers), ""),
+        "SWARM_MANAGER_ADDR": next(iter(joining.target.managers), ""),
         "SWARM_JOIN_TOKENS": {"Worker": joining.tokens.worker, "Manager": joining.tokens.manager},
         "SWARM_CLUSTER_ID": joining.state.id,
         "SWARM_SCRIPT": script,
@@ -367,7 +385,7 @@ def _samples(wanted: SwarmProperties, properties: RawJson, allocation: Allocatio
     if wanted.role is Role.MANAGER:
         joinings.append(_Joining(ClusterState(""), JoinTarget(spec.logical_id)))
     values = sample_values(properties, allocation)
-    return [values | _swarm_values(one, labels, _script(wanted, labels, one.way)) for one in joinings]
+    return [values | _swarm_values(joining, labels, _script(wanted, labels, joining.target)) for joining in joinings]
 
 
 def _engine_labels(wanted: SwarmProperties, spec: InstanceSpec, association: str) -> dict[str, str]:

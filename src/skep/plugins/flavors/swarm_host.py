@@ -74,7 +74,7 @@ class SwarmIdFile:
 
 @dataclass
 class Hosts:
-    """Manager endpoints, both configured and learned from the Swarm (semantics.md N8)."""
+    """Manager endpoints, both configured and learned from the Swarm (semantics.md N8). `last` worked most recently."""
 
     given: tuple[str, ...]
     learned: tuple[str, ...] = ()
@@ -89,7 +89,11 @@ class Hosts:
 
 
 class HostCluster:
-    """Implements ports.Clusters for a single Swarm. Cluster names are ignored."""
+    """Reaches a single Swarm by trying its managers' endpoints in turn. Implements ports.Clusters.
+
+    Cluster names are ignored. `bootstrap` is the logical ID, if any, that may initialise the Swarm. `seen` stores the
+    Swarm's ID, so that a Swarm that has disappeared is not initialised again.
+    """
 
     def __init__(
         self,
@@ -99,7 +103,6 @@ class HostCluster:
         bootstrap: str = "",
         seen: SwarmIdStore | None = None,
     ) -> None:
-        """`bootstrap` is the logical ID, if any, that may initialise the Swarm."""
         self._engines = engines
         self._hosts = hosts if isinstance(hosts, Hosts) else Hosts(tuple(hosts))
         self._clock = clock
@@ -111,7 +114,11 @@ class HostCluster:
         return HostCluster(self._engines, self._hosts, self._clock, logical_id, self._seen)
 
     async def state(self, name: str) -> ClusterState:
-        """Raise UnavailableError if no engine responds, unless the Swarm is yet to be initialised."""
+        """Return the Swarm's ID, which is empty before it is initialised, and store it.
+
+        Raise UnavailableError if no engine responds, unless the Swarm is yet to be initialised. Raise NotReadyError if
+        the stored Swarm is no longer found.
+        """
         try:
             id = (await self._best_info()).cluster_id
         except UnavailableError:
@@ -122,7 +129,7 @@ class HostCluster:
             self._seen.write(id)
         elif seen := self._seen.read():
             raise NotReadyError(
-                f"Swarm {seen} is no longer found at {self._named()}. Restore its managers. If the Swarm is "
+                f"Swarm {seen} is no longer found at {self._given_endpoints()}. Restore its managers. If the Swarm is "
                 f"permanently lost, remove {self._seen} to initialise a new one"
             )
         elif self._bootstrap:
@@ -130,10 +137,14 @@ class HostCluster:
         return ClusterState(name, id=id, bootstrap=self._bootstrap)
 
     def joined_by(self, group: str) -> str:
-        """The only cluster has no name."""
+        """Return "", because the only cluster has no name."""
         return ""
 
     async def manager(self, name: str) -> Engine:
+        """Return the first engine that is a working manager.
+
+        Raise NotReadyError if there is none, and UnavailableError if no engine responds.
+        """
         found: list[str] = []
         for engine in self._all():
             with suppress(UnavailableError):
@@ -142,10 +153,11 @@ class HostCluster:
                     self._hosts.last = engine.endpoint
                     await self._learn_if_due(engine)
                     return engine
-                found.append(f"{engine.endpoint}: {info.error or f'its Swarm is {info.swarm_state}'}")
+                reason = info.error or f"its Swarm is {info.swarm_state}"
+                found.append(f"{engine.endpoint}: {reason}")
         if not found:
-            await self._best_info()
-        raise NotReadyError(f"found no manager with a quorum at {self._named()}: {'; '.join(found)}")
+            await self._best_info()  # raises the error of the first engine
+        raise NotReadyError(f"found no manager with a quorum at {self._given_endpoints()}: {'; '.join(found)}")
 
     async def nodes(self) -> Sequence[Node]:
         """List all nodes. Searches for a manager only if the previous one fails. Raises like `manager`."""
@@ -180,7 +192,7 @@ class HostCluster:
             return True
         if managers & own and not await self._has_other_manager(own):
             raise NotReadyError(
-                f"cannot remove the only manager that is reachable through {self._named()}: "
+                f"cannot remove the only manager that is reachable through {self._given_endpoints()}: "
                 "name another manager's engine in --host or Host"
             )
         return False
@@ -203,18 +215,18 @@ class HostCluster:
     async def _best_info(self) -> EngineInfo:
         """Return an engine's info, preferring Swarm members. If no engine responds, raise the first error."""
         answers: list[EngineInfo] = []
-        silence: list[UnavailableError] = []
+        errors: list[UnavailableError] = []
         for engine in self._all():
             try:
                 info = await engine.info()
             except UnavailableError as error:
-                silence.append(error)
+                errors.append(error)
                 continue
             if info.cluster_id:
                 return info
             answers.append(info)
         if not answers:
-            raise silence[0]
+            raise errors[0]
         return answers[0]
 
     async def _learn_if_due(self, engine: Engine) -> None:
@@ -224,10 +236,10 @@ class HostCluster:
     def _learn(self, engine: Engine, nodes: Sequence[Node]) -> None:
         """Guess the managers' endpoints from their addresses and this engine's scheme and port."""
         managers = [node for node in nodes if node.role == "manager"] if urlsplit(engine.endpoint).port else []
-        self._hosts.learned = tuple(filter(None, (_at(engine.endpoint, node) for node in managers)))
+        self._hosts.learned = tuple(filter(None, (_endpoint_of(engine.endpoint, node) for node in managers)))
         self._hosts.learned_at_s = self._clock.monotonic_s()
 
-    def _named(self) -> str:
+    def _given_endpoints(self) -> str:
         return " and ".join(self._hosts.given)
 
 
@@ -240,7 +252,7 @@ def _refuse_if_any_ready(others: Sequence[Node]) -> None:
         )
 
 
-def _at(endpoint: str, node: Node) -> str:
+def _endpoint_of(endpoint: str, node: Node) -> str:
     """Return another manager's endpoint, or "" if its address is unknown."""
     host = node.manager_addr.rpartition(":")[0] or node.addr
     parts = urlsplit(endpoint)

@@ -1,6 +1,7 @@
 """Matches Swarm nodes to machines, reports their health, and removes them.
 
-A node's ID changes with every join, so nodes are matched by an engine label set beforehand (semantics.md N18).
+A node's ID changes with every join, so nodes are matched by an engine label set beforehand (semantics.md N18). A
+*stray* is a node that represents no machine. A *silent* node has joined, but has not reported its hostname and labels.
 """
 
 from collections import defaultdict
@@ -74,9 +75,10 @@ def filters_for(instance: InstanceDescription) -> dict[str, list[str]] | None:
 
 
 def _is_of(node: Node, instance: InstanceDescription) -> bool:
+    """Whether the node belongs to the machine: by association ID if there is one, else by address or hostname."""
     if instance.id.startswith(STRAY):
         return instance.id == f"{STRAY}{node.id}"
-    if not node.hostname:
+    if not node.hostname:  # it has not reported its labels either
         return bool(instance.logical_id) and instance.logical_id == _address(node)
     association = association_of(instance.tags)
     if association:
@@ -123,17 +125,26 @@ def strays_of(
     for node in nodes:
         if node.id in counted or not _is_from(group, node, founder=founder):
             continue
+        # Only Raft members have a reachability. A live machine's second node counts once it is unreachable.
         votes = node.reachability == "unreachable" if node.id in others else bool(node.reachability)
         if removed or votes or node.state == "down" or node.id in stillborn:
             yield InstanceDescription(
                 id=f"{STRAY}{node.id}",
-                logical_id=node.engine_labels.get(LOGICAL_ID_LABEL)
-                or (None if node.hostname else _address(node) or None),
+                logical_id=_logical_id_of(node),
                 tags={GROUP_TAG: group, ASSOCIATION: node.engine_labels.get(ASSOCIATION, "")},
                 life=Life.GONE,
                 detail=f"node {node.name} is {node.state} and has no machine",
                 votes=bool(node.reachability),
             )
+
+
+def _logical_id_of(node: Node) -> str | None:
+    """Return the logical ID from the node's label. For a manager that has not reported, return its Raft address."""
+    if labelled := node.engine_labels.get(LOGICAL_ID_LABEL):
+        return labelled
+    if node.hostname:
+        return None
+    return _address(node) or None
 
 
 def _is_from(group: str, node: Node, *, founder: bool) -> bool:
@@ -161,7 +172,7 @@ class NodeRemoval:
         self._drain = NodeDrain(clusters, cluster, clock, random)
 
     async def leave(self, instance: InstanceDescription, request: DrainRequest) -> None:
-        """Do nothing if the machine has no node or its Swarm was never initialised."""
+        """Remove all nodes of the machine. Do nothing if it has none, or its Swarm was never initialised."""
         dead = request.dead or instance.life is Life.GONE
         for node in reversed(await self._nodes_to_leave(instance)):
             await self._drain.remove(node, request.wait_s, self._advance, dead=dead)
@@ -183,7 +194,10 @@ class NodeRemoval:
         return nodes
 
     async def _may_have_joined(self, instance: InstanceDescription) -> bool:
-        """If the Swarm's state is unknown, only a machine that was never prepared to join is surely outside it."""
+        """Whether the machine may have a node, when no manager can be asked.
+
+        If the Swarm's state is unknown, only a machine that was never prepared to join is surely outside it.
+        """
         try:
             return bool((await self._clusters.state(self._cluster)).id)
         except NotReadyError:

@@ -30,13 +30,16 @@ from skep.specs.validation import read
 # --- Properties
 
 MANAGER_COUNTS = (1, 3, 5, 7)
-"""An even count adds no fault tolerance, and more than seven managers slow Raft down (semantics.md N1)."""
+"""The allowed numbers of managers.
+
+An even count adds no fault tolerance, and more than seven managers slow Raft down (semantics.md N1).
+"""
 
 ADDRESS_POOL = "AddressPool"
 
+# InfraKit's error texts. skep also accepts seven managers (infrakit-compat.md 4.1).
 UNRECOGNIZED = Fault("Unrecognized node Type")
 WRONG_COUNT = Fault("Must have 1, 3, or 5 manager logical IDs")
-"""InfraKit's error texts. skep also accepts seven managers (infrakit-compat.md 4.1)."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,127}")
 _VALUE = re.compile(r"[A-Za-z0-9._:/@+=, -]{0,255}")
@@ -103,7 +106,9 @@ class SwarmProperties(Properties):
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         for part in ("EngineLabels", NODE_LABELS):
             labels = given.get(part)
-            for name, value in (labels if isinstance(labels, Mapping) else {}).items():
+            if not isinstance(labels, Mapping):
+                continue
+            for name, value in labels.items():
                 # The values of node labels pass through no script.
                 yield from _label_faults(str(name), "" if part == NODE_LABELS else str(value), f"{part}.{name}")
         if given.get(NODE_LABELS) and given.get("Host"):
@@ -138,7 +143,7 @@ def check_allocation(wanted: SwarmProperties, allocation: Allocation, lenient: b
     attachments = attachment_faults(wanted.attachments, allocation.logical_ids, lenient)
     faults = [*_logical_id_faults(allocation), *attachments]
     if wanted.role is Role.MANAGER:
-        faults[:0] = _manager_faults(wanted, allocation, lenient)
+        faults = [*_manager_faults(wanted, allocation, lenient), *faults]
     if faults:
         raise InvalidError(faults)
 
@@ -199,13 +204,17 @@ def _is_plain(value: str) -> bool:
 
 RELOAD_ENGINE = """wait_for 120 answers
 kill -HUP "$(cat /var/run/docker.pid)\""""
-"""Engines reload their labels on HUP. The signal kills a starting engine, so wait until it responds."""
+"""The default commands that make an engine reload its labels, with the signal HUP.
+
+The signal kills a starting engine, so they wait until it responds.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinTarget:
-    """The `managers` (address:port) to join through. Without any, the engine initialises the Swarm.
+    """How a machine enters the Swarm.
 
+    It joins through `managers` (address:port). Without any, the engine initialises the Swarm.
     Without `advertise`, `logical_id` is advertised if it is an IP address. Otherwise the engine chooses an address.
     """
 
@@ -216,7 +225,7 @@ class JoinTarget:
     address_pool: str = ""
 
 
-def init_script(labels: Mapping[str, str], proof: str, restart: str, way: JoinTarget, prefix: str = "") -> str:
+def init_script(labels: Mapping[str, str], proof: str, restart: str, target: JoinTarget, prefix: str = "") -> str:
     """Return the Init script. It waits for the label `proof` to confirm that the engine has loaded all labels."""
     parts = [
         _head(prefix),
@@ -224,7 +233,7 @@ def init_script(labels: Mapping[str, str], proof: str, restart: str, way: JoinTa
         _labels(labels),
         f"reload() {{\n{_indented(restart or RELOAD_ENGINE)}\n}}\n",
         _APPLY_LABELS,
-        _init_or_join(way),
+        _init_or_join(target),
     ]
     return "\n".join(parts)
 
@@ -336,19 +345,22 @@ address_in() {
 """
 
 
-def _init_or_join(way: JoinTarget) -> str:
-    """The engine finds the address of an interface itself, but not that of a subnet."""
-    address = way.advertise or (way.logical_id if way.logical_id and is_address(way.logical_id) else "")
+def _init_or_join(target: JoinTarget) -> str:
+    """Return the end of the script, which initialises the Swarm or tries to join through each manager."""
+    address = target.advertise
+    if not address and target.logical_id and is_address(target.logical_id):
+        address = target.logical_id
     word = shlex.quote(address)
     search = ""
-    if "/" in address:
-        word, search = '"${address:-}"', f"{_ADDRESS_IN}joined || address=$(address_in {word})\n"
-    if not way.managers:
+    if "/" in address:  # the engine finds the address of an interface itself, but not that of a subnet
+        search = f"{_ADDRESS_IN}joined || address=$(address_in {word})\n"
+        word = '"${address:-}"'
+    if not target.managers:
         options = f" --advertise-addr {word}" if address else ""
-        options += f" --default-addr-pool {way.address_pool}" if way.address_pool else ""
+        options += f" --default-addr-pool {target.address_pool}" if target.address_pool else ""
         # Discard the output, which contains a join token.
         return f"{search}joined ||\n    docker swarm init{options} > /dev/null\n"
-    values = f"{search}token={shlex.quote(way.token)}\nadvertise={word}\n\n"
-    joins = [f"join {shlex.quote(manager)}" for manager in way.managers]
+    values = f"{search}token={shlex.quote(target.token)}\nadvertise={word}\n\n"
+    joins = [f"join {shlex.quote(manager)}" for manager in target.managers]
     # A join that times out continues in the background.
     return values + _JOIN + "\n" + " ||\n    ".join(["joined", *joins, "wait_for 60 joined"]) + "\n"

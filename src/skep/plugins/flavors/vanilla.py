@@ -27,7 +27,7 @@ EVERY = "*"
 
 
 class AttachmentProperties(Properties):
-    """Any type is accepted: the instance plugin knows which it can attach."""
+    """A resource to attach to a machine. Any type is accepted: the instance plugin knows which it can attach."""
 
     id: str
     type: str
@@ -69,7 +69,10 @@ _ZEROS = {"Init": RawJson(b'""'), "Tags": RawJson(b'""'), "Attachments": RawJson
 
 
 class VanillaProperties(Properties):
-    """`Init` lists script lines that run after the spec's existing Init. A template can replace them."""
+    """Properties of the flavor `vanilla`.
+
+    `Init` lists script lines that run after the spec's existing Init. A template can replace them.
+    """
 
     init: tuple[str, ...] = ()
     init_script_template_url: str = ""
@@ -83,10 +86,13 @@ class VanillaProperties(Properties):
 
 
 class VanillaFlavor:
-    """Reports every existing machine as healthy. Draining does nothing."""
+    """A flavor that adds its properties to each machine's spec.
+
+    It reports every existing machine as healthy. Draining does nothing.
+    `lenient` ignores unknown fields and uses InfraKit's error texts.
+    """
 
     def __init__(self, fetch: Fetch | None = None, *, lenient: bool = False) -> None:
-        """`lenient` ignores unknown fields and uses InfraKit's error texts."""
         self._fetch = fetch
         self._lenient = lenient
 
@@ -100,9 +106,13 @@ class VanillaFlavor:
             await check_template(self._fetch, wanted.init_script_template_url, sample)
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """Lines are joined without a shebang and without a last line break; the flavor's tags win."""
+        """Append Init, tags and attachments to the spec. The flavor's tags win.
+
+        Lines are joined without a shebang and without a last line break.
+        """
         wanted = _parse(properties, self._lenient)
-        init = "\n".join([*([spec.init] if spec.init else []), *wanted.init])
+        existing = [spec.init] if spec.init else []
+        init = "\n".join([*existing, *wanted.init])
         if wanted.init_script_template_url:
             values = template_values(properties, spec, allocation)
             init = after(spec.init, await script_of(self._fetch, wanted.init_script_template_url, values))

@@ -17,30 +17,36 @@ from skep.ports import Advance, DrainRequest
 from skep.specs.schema import Properties
 from skep.specs.validation import read
 
+# InfraKit's error texts.
 UNRECOGNIZED = Fault("Unrecognized node Type")
 NO_ADDRESSES = Fault("IP addresses are required as LogicalIDs for a ZooKeeper ensemble")
-"""InfraKit's error texts."""
 
 MEMBERS_MAX = 255
 """ZooKeeper's own limit: an ID is a number from 1 to 255."""
 
 _LABEL = r"[A-Za-z0-9]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?"
 _HOST_NAME = re.compile(rf"(?=.{{1,254}}$)({_LABEL}\.)*(?![0-9]+\.?$){_LABEL}\.?")
-"""The last label is not a number, so a mistyped IP address is no host name."""
+"""A host name. Its last label is not a number, so that a mistyped IP address does not match."""
 
 
 class ZookeeperProperties(Properties):
-    """`use_docker` runs the image `zookeeper` instead of installing the distribution's package."""
+    """Properties of the flavor `zookeeper`.
+
+    `use_docker` runs the image `zookeeper` instead of installing the distribution's package.
+    """
 
     type: Literal["member"]
     use_docker: bool = False
 
 
 class ZookeeperFlavor:
-    """Reports every existing machine as healthy. Draining does nothing."""
+    """A flavor whose Init starts ZooKeeper, with the group's logical IDs as the ensemble.
+
+    It reports every existing machine as healthy. Draining does nothing.
+    `lenient` ignores unknown fields and uses InfraKit's error texts.
+    """
 
     def __init__(self, *, lenient: bool = False) -> None:
-        """`lenient` ignores unknown fields and uses InfraKit's error texts."""
         self._lenient = lenient
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
@@ -50,7 +56,7 @@ class ZookeeperFlavor:
             raise InvalidError(faults)
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """Members are numbered from 1 in the order of the logical IDs. An existing Init runs first."""
+        """Append the member's script to any existing Init. Members count from 1 in the order of the logical IDs."""
         wanted = _parse(properties, self._lenient)
         if not spec.logical_id:
             raise RejectedError("Manager nodes require an assigned logical ID")
@@ -80,7 +86,7 @@ def _parse(properties: RawJson, lenient: bool) -> ZookeeperProperties:
 
 
 def _faults(allocation: Allocation) -> Iterator[Fault]:
-    """Addresses are checked since they are put into a script."""
+    """Check the logical IDs. They must be addresses or host names, since they are put into a script."""
     if not allocation.logical_ids:
         yield NO_ADDRESSES
     if len(allocation.logical_ids) > MEMBERS_MAX:
@@ -100,12 +106,12 @@ def _is_address(text: str) -> bool:
     return "%" not in text
 
 
-def _at(address: str) -> str:
+def _bracketed(address: str) -> str:
     return f"[{address}]" if ":" in address else address
 
 
 def _native_script(members: Sequence[str], number: int) -> str:
-    servers = "\n\n".join(f"server.{index}={_at(ip)}:2888:3888" for index, ip in enumerate(members, 1))
+    servers = "\n\n".join(f"server.{index}={_bracketed(ip)}:2888:3888" for index, ip in enumerate(members, 1))
     return f"""\
 #!/bin/sh
 set -o errexit
@@ -130,9 +136,12 @@ systemctl reload-or-restart zookeeper
 
 
 def _docker_script(members: Sequence[str], number: int) -> str:
-    """ZooKeeper 3.5 and newer require the client port. A member binds its own entry to all addresses."""
+    """Return the Init that runs ZooKeeper in a container.
+
+    ZooKeeper 3.5 and newer require the client port. A member binds its own entry to all addresses.
+    """
     servers = " ".join(
-        f"server.{index}={'0.0.0.0' if index == number else _at(ip)}:2888:3888;2181"
+        f"server.{index}={'0.0.0.0' if index == number else _bracketed(ip)}:2888:3888;2181"
         for index, ip in enumerate(members, 1)
     )
     return f"""\

@@ -19,7 +19,7 @@ from skep.system.ssh.connections import Ssh
 EXAMINE_S = 30.0
 
 INSTALL_S = 1800.0
-"""Enough to wait ten minutes for apt's lock, and then to download 100 MB over a slow line."""
+"""Timeout for installing Docker: ten minutes for apt's lock, and then 100 MB over a slow line."""
 
 OUTPUT_MAX = 600
 """Characters of a failed script's output in an error."""
@@ -33,10 +33,15 @@ def _read(properties: RawJson) -> SshProperties:
 
 
 class SshInstances:
-    """Implements InstancePlugin, ChecksLogicalIds and LendsHosts. It keeps no state, so its groups fail over."""
+    """Examines existing hosts and installs Docker on them. It never creates or destroys a machine.
+
+    Implements InstancePlugin, ChecksLogicalIds and LendsHosts. It keeps no state, so its groups fail over.
+
+    With `is_installed`, the server belongs to an installation. The spec's `User` and `Hosts` are then the laptop's,
+    and are ignored: the server's own ssh config knows each address.
+    """
 
     def __init__(self, ssh: Ssh, engines: Engines, clock: Clock, *, is_installed: bool = False) -> None:
-        """In an installation, `User` and `Hosts` are the laptop's. The server's own ssh config knows each address."""
         self._ssh = ssh
         self._engines = engines
         self._clock = clock
@@ -57,12 +62,13 @@ class SshInstances:
         raise RejectedError(_NOT_OWNED)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """Empty, because the controller stores which hosts belong to a group."""
+        """Return no machines, because the controller stores which hosts belong to a group."""
         return ()
 
     def host(self, properties: RawJson, address: str) -> HostSpec:
         wanted = _read(properties)
-        endpoint = ssh_endpoint(SshTarget(address) if self._is_installed else wanted.target(address), sudo=True)
+        target = SshTarget(address) if self._is_installed else wanted.target(address)
+        endpoint = ssh_endpoint(target, sudo=True)
         return HostSpec(address, endpoint, Install(wanted.install))
 
     async def examine(self, endpoint: str) -> HostFacts:
@@ -87,17 +93,18 @@ class SshInstances:
 
 def _facts(output: str, wall_s: float) -> HostFacts:
     """Parse the output of EXAMINE. Raises KeyError or ValueError if it is incomplete."""
-    told = dict(line.partition("=")[::2] for line in output.splitlines())
+    pairs = (line.partition("=") for line in output.splitlines())
+    values = {name: value for name, _, value in pairs}
     return HostFacts(
-        machine_id=told["machine"],
-        hostname=told["hostname"],
-        system=told["system"] or "an unknown system",
-        addresses=own_addresses(told["addresses"].split()),
-        routes=routed(told["routes"].split(";")),
-        ahead_s=int(told["time"]) - wall_s,
-        sudo_error=told["sudo"].strip(),
-        installable=told["installable"] == "yes",
-        has_docker=told["docker"] == "yes",
+        machine_id=values["machine"],
+        hostname=values["hostname"],
+        system=values["system"] or "an unknown system",
+        addresses=own_addresses(values["addresses"].split()),
+        routes=routed(values["routes"].split(";")),
+        ahead_s=int(values["time"]) - wall_s,
+        sudo_error=values["sudo"].strip(),
+        installable=values["installable"] == "yes",
+        has_docker=values["docker"] == "yes",
     )
 
 

@@ -130,5 +130,8 @@ flock 9
 
 
 def install_script(source: Install) -> str:
-    """Installs Docker as root, unless it is there. Repeating it finishes an interrupted installation."""
+    """Return the script that installs Docker as root, unless it is there.
+
+    Repeating it finishes an interrupted installation.
+    """
     return COMMON + _SOURCES[source] + APT + _INSTALL

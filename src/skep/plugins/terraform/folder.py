@@ -30,7 +30,7 @@ _BASE = "skep.tf.json"
 _BASE_TEXT = b'{"//":"Terraform plans nothing in a folder without a file, not even the removal of the last machine."}\n'
 
 LOCK_WAIT_S = 3600.0
-"""Long enough for another process's apply."""
+"""Timeout for the folder's lock. It is long enough for another process's apply."""
 LOCK_POLL_S = 0.2
 
 
@@ -45,7 +45,9 @@ class MachineFile:
 
 @dataclass(frozen=True, slots=True)
 class _Cached:
-    mark: tuple[int, int, int]
+    """A parsed file, valid while its inode, size and time match `stamp`. `kept` is None for an invalid file."""
+
+    stamp: tuple[int, int, int]
     kept: MachineFile | None
 
 
@@ -74,6 +76,7 @@ class TerraformFolder:
                 with suppress(FileNotFoundError):  # removed meanwhile
                     self._known[entry.name] = self._current(name, Path(entry.path), before.get(entry.name))
         found = [known.kept for known in self._known.values() if known.kept is not None]
+        # If a machine has both files, the one that Terraform sees comes last and wins.
         return {kept.machine.name: kept for kept in sorted(found, key=lambda kept: not kept.going)}
 
     def find(self, name: str) -> MachineFile | None:
@@ -88,9 +91,10 @@ class TerraformFolder:
         return None
 
     def _current(self, name: str, file: Path, known: _Cached | None) -> _Cached:
+        """Return `known` if the file is unchanged, and otherwise parse the file again."""
         status = file.lstat()
-        mark = status.st_ino, status.st_size, status.st_mtime_ns
-        if known is not None and known.mark == mark:
+        stamp = status.st_ino, status.st_size, status.st_mtime_ns
+        if known is not None and known.stamp == stamp:
             return known
         try:
             if not stat.S_ISREG(status.st_mode):
@@ -98,8 +102,8 @@ class TerraformFolder:
             machine = decoded(name, file.read_bytes())
         except (ValueError, PermissionError) as error:
             log.warning("ignoring an invalid machine file", file=str(file), error=str(error))
-            return _Cached(mark, None)
-        return _Cached(mark, MachineFile(machine, status.st_mtime, file.name.endswith(_GOING)))
+            return _Cached(stamp, None)
+        return _Cached(stamp, MachineFile(machine, status.st_mtime, file.name.endswith(_GOING)))
 
     def init_of(self, name: str) -> str:
         """Return the machine's Init, or "" if it is unknown."""
@@ -147,9 +151,9 @@ class TerraformFolder:
                 f"{why}, and Terraform would run what they put into {self.path}: choose a directory of your own with "
                 "--dir, or remove their write permission with chmod go-w"
             )
-        if strange := names_of_others(entry for entry in os.scandir(self.path) if _READ.fullmatch(entry.name)):
+        if foreign := names_of_others(entry for entry in os.scandir(self.path) if _READ.fullmatch(entry.name)):
             raise RefusedError(
-                f"{self.path} holds files of another user, which Terraform would run: {', '.join(strange)}; "
+                f"{self.path} holds files of another user, which Terraform would run: {', '.join(foreign)}; "
                 "choose a directory of your own with --dir"
             )
 
@@ -246,14 +250,15 @@ def writable_by_others(folder: Path) -> str:
     place = folder.resolve()
     while not place.exists():
         place = place.parent
-    for one in (place, *place.parents):
-        status = one.stat()
+    for path in (place, *place.parents):
+        status = path.stat()
         if status.st_uid not in {0, os.geteuid()}:
-            return f"{one} belongs to another user"
+            return f"{path} belongs to another user"
         is_shared = stat.S_IMODE(status.st_mode) & stat.S_IWOTH or _is_open_to_group(status)
-        is_protected = status.st_mode & stat.S_ISVTX and one != folder.resolve()
+        # In a sticky parent such as /tmp, others cannot replace this user's entries.
+        is_protected = status.st_mode & stat.S_ISVTX and path != folder.resolve()
         if is_shared and not is_protected:
-            return f"other users may write to {one}"
+            return f"other users may write to {path}"
     return ""
 
 
@@ -271,12 +276,12 @@ def _is_open_to_group(status: os.stat_result) -> bool:
 def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:
     """Return the entries owned by neither root nor this user. Skip vanished ones, such as Terraform's lock."""
     trusted = {0, os.geteuid()}
-    strange = []
+    foreign = []
     for entry in entries:
         with suppress(FileNotFoundError):
             if entry.stat(follow_symlinks=False).st_uid not in trusted:
-                strange.append(entry.name)
-    return sorted(strange)
+                foreign.append(entry.name)
+    return sorted(foreign)
 
 
 def _has_machines(folder: Path) -> bool:

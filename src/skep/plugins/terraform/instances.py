@@ -68,7 +68,7 @@ Work = Mapping[str, Job]
 
 
 class Batches:
-    """Carries out jobs in one folder."""
+    """Carries out batches of jobs in one folder: writes the machines' files, and has Terraform apply them."""
 
     def __init__(self, folder: TerraformFolder, program: TerraformProgram, state: TerraformState) -> None:
         self._folder = folder
@@ -86,18 +86,19 @@ class Batches:
             for job in jobs:
                 answers[job.name] = None
                 try:
-                    address = self._prepared(job, before)
+                    address = self._prepare(job, before)
                 except SkepError as error:
                     answers[job.name] = error
                 except OSError as error:
                     answers[job.name] = UnavailableError(f"could not write machine {job.name}: {error.strerror}")
                 else:
-                    work |= {address: job} if address else {}
+                    if address:
+                        work[address] = job
             if work:
                 answers |= await _Round(self._folder, self._program, self._state, before, lock).run(work)
         return answers
 
-    def _prepared(self, job: Job, before: States) -> str:
+    def _prepare(self, job: Job, before: States) -> str:
         """Update the machine's file. Return the address to target, or "" if Terraform has nothing to do."""
         kept = self._folder.find(job.name)
         if job.wanted is not None:
@@ -112,7 +113,8 @@ class Batches:
         is_leaving = job.act is Act.REMOVE or (kept is not None and kept.going)
         if is_leaving and address not in before:
             self._folder.forget(job.name)
-        return address if is_leaving == (address in before) else ""
+        needs_change = address in before if is_leaving else address not in before
+        return address if needs_change else ""
 
 
 def _address_of(name: str, states: States) -> str:
@@ -133,16 +135,20 @@ class _Round:
     async def run(self, work: Work) -> Answers:
         """Plan, drop the jobs that caused plan errors, apply, and check the resulting state."""
         with self.folder.plan_file() as file:
-            plan = await self._planned(list(work), file)
+            plan = await self._plan(list(work), file)
             if not plan.ok:
                 return await self._retry_without_failed(work, plan)
-            unrelated = {a: c for a, c in plan.changes.items() if a not in work and c not in _HARMLESS}
+            unrelated = {
+                address: action
+                for address, action in plan.changes.items()
+                if address not in work and action not in _HARMLESS
+            }
             if unrelated:
                 return await self._bisect(work, unrelated)
-            applied = await self._applied(file, plan)
-        return await self._settled(work, applied)
+            applied = await self._apply(file, plan)
+        return await self._settle(work, applied)
 
-    async def _planned(self, targets: Sequence[str], file: Path) -> Outcome:
+    async def _plan(self, targets: Sequence[str], file: Path) -> Outcome:
         """Plan, running `init` if needed: on first use and for a new provider."""
         plan = await self.program.plan(targets, file, self.lock)
         if plan.ok or not plan.needs_init:
@@ -151,10 +157,13 @@ class _Round:
         return await self.program.plan(targets, file, self.lock) if initialised.ok else initialised
 
     async def _retry_without_failed(self, work: Work, plan: Outcome) -> Answers:
+        """Fail the jobs that the plan's errors name, and run the others again. If they name none, fail all."""
         blamed = {address: job for address, job in work.items() if _errors_of(plan, address, job.name)}
         answers = self._fail_jobs(blamed or work, plan, self._inits(work), self.before)
         rest = {address: job for address, job in work.items() if blamed and address not in blamed}
-        return answers | (await self.run(rest) if rest else {})
+        if not rest:
+            return answers
+        return answers | await self.run(rest)
 
     async def _bisect(self, work: Work, unrelated: Mapping[str, str]) -> Answers:
         """Bisect the batch to find the machines that would change unrelated resources."""
@@ -162,17 +171,17 @@ class _Round:
             items = list(work.items())
             half = len(items) // 2
             return await self.run(dict(items[:half])) | await self.run(dict(items[half:]))
-        told = ", ".join(f"{change} {address}" for address, change in sorted(unrelated.items()))
+        changes = ", ".join(f"{change} {address}" for address, change in sorted(unrelated.items()))
         [(address, job)] = work.items()
         self._withdraw(job, is_there=address in self.before)
         return {
             job.name: RefusedError(
-                f"to change {address}, Terraform would also {told}, which this plugin does not manage. "
+                f"to change {address}, Terraform would also {changes}, which this plugin does not manage. "
                 f"Apply those changes manually in {self.folder.path} first"
             )
         }
 
-    async def _applied(self, file: Path, plan: Outcome) -> Outcome:
+    async def _apply(self, file: Path, plan: Outcome) -> Outcome:
         if not plan.changes:
             return plan
         try:
@@ -182,10 +191,10 @@ class _Round:
         finally:
             self.state.forget()
 
-    async def _settled(self, work: Work, applied: Outcome) -> Answers:
+    async def _settle(self, work: Work, applied: Outcome) -> Answers:
         """Derive the results from the state, and destroy half-created resources."""
         after = await self.state.read(locked=True)
-        there = {a for a in work if a in after and not after[a].is_tainted}
+        there = {target for target in work if target in after and not after[target].is_tainted}
         answers: Answers = {}
         halfway: dict[str, Job] = {}
         for address, job in work.items():
@@ -194,7 +203,8 @@ class _Round:
                 self.folder.forget(job.name)
             elif is_wanted != (address in there):
                 answers |= self._fail_jobs({address: job}, applied, self._inits(work), after)
-                halfway |= {address: Job(Act.REMOVE, job.name)} if is_wanted and address in after else {}
+                if is_wanted and address in after:  # it is tainted
+                    halfway[address] = Job(Act.REMOVE, job.name)
         if halfway:
             await self.run(halfway)
         return {job.name: None for job in work.values()} | answers
@@ -205,6 +215,7 @@ class _Round:
         return job.act is not Act.REMOVE and kept is not None and not kept.going
 
     def _fail_jobs(self, work: Work, outcome: Outcome, inits: Sequence[str], there: Collection[str]) -> Answers:
+        """Return a redacted error for each job, and withdraw the failed creates. `there` are the state's addresses."""
         answers: Answers = {}
         for address, job in work.items():
             errors = _errors_of(outcome, address, job.name) or outcome.errors
@@ -246,15 +257,19 @@ def _names_provider(error: Diagnostic, provider: str) -> bool:
 
 GATHER_S = 0.05
 """Requests within this window share one apply. A group requests its machines all at once."""
+
+# Back-off for resuming unfinished operations, because each attempt calls the cloud.
 FINISH_PAUSE_S = 60.0
 FINISH_PAUSE_MAX_S = 3600.0
-"""Back-off for resuming unfinished operations, because each attempt calls the cloud."""
 
 _TYPE = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 
 class _Terraform(Properties):
-    """Both fields are required. `wanted_of` reports missing ones with InfraKit's error texts."""
+    """The plugin's properties as written.
+
+    Both fields are required. `wanted_of` reports missing ones with InfraKit's error texts.
+    """
 
     type: str = ""
     value: RawProperties = "null"
@@ -267,7 +282,11 @@ class _QueuedJob:
 
 
 class TerraformInstances:
-    """Implements ports.InstancePlugin. A single worker runs all queued jobs as one batch."""
+    """Queues creates and destroys for a single worker, which runs all waiting jobs as one batch.
+
+    Implements ports.InstancePlugin. `folder` is a root module. It may contain the user's providers, backend and
+    networks. `program` is the path of terraform or tofu. `lenient` ignores unknown properties, as InfraKit does.
+    """
 
     def __init__(
         self,
@@ -279,10 +298,6 @@ class TerraformInstances:
         lenient: bool = False,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
-        """`program` is the path of terraform or tofu. `lenient` ignores unknown properties, as InfraKit does.
-
-        The folder is a root module. It may contain the user's providers, backend and networks.
-        """
         self._lenient = lenient
         self._folder = TerraformFolder(folder, clock)
         self._clock = clock
@@ -304,14 +319,14 @@ class TerraformInstances:
         wanted_of(properties, lenient=self._lenient)
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """Return once the resource is in the state. RejectedError contains the end of Terraform's errors."""
+        """Create a machine, and return once it is in the state. RejectedError has the end of Terraform's errors."""
         wanted = wanted_of(spec.properties, lenient=self._lenient)
         name = numbered_name("instance", spec.tags.get(REQUEST_TAG, ""))
         await self._submit(Job(Act.MAKE, name, wanted, spec))
         return name
 
     async def destroy(self, instance: str) -> None:
-        """A machine that could not be destroyed stays listed. Invalid names are ignored."""
+        """Destroy a machine. It stays listed if that fails. Invalid names are ignored."""
         if NAME.fullmatch(instance):
             await self._submit(Job(Act.REMOVE, instance))
 
@@ -341,17 +356,17 @@ class TerraformInstances:
         pause_s = FINISH_PAUSE_S
         while True:
             try:
-                is_well = await self._finished()
+                succeeded = await self._resume_unfinished()
             except SkepError as error:
                 log.warning("could not look for unfinished machines", error=str(error))
-                is_well = False
+                succeeded = False
             except Exception:
                 log.exception("looking for unfinished machines failed with an unexpected error")
-                is_well = False
-            pause_s = FINISH_PAUSE_S if is_well else min(2 * pause_s, FINISH_PAUSE_MAX_S)
+                succeeded = False
+            pause_s = FINISH_PAUSE_S if succeeded else min(2 * pause_s, FINISH_PAUSE_MAX_S)
             await self._clock.sleep(pause_s)
 
-    async def _finished(self) -> bool:
+    async def _resume_unfinished(self) -> bool:
         """Resume unfinished operations, and return whether all succeeded."""
         kept = self._folder.machines()
         states = await self._state.read()
@@ -369,6 +384,7 @@ class TerraformInstances:
         if asked is None or asked.job.act is not job.act:
             asked = _QueuedJob(job, asyncio.get_running_loop().create_future())
             self._last[job.name] = asked
+            # Retrieve the exception, or asyncio would log it if every caller was cancelled.
             asked.done.add_done_callback(lambda done: done.cancelled() or done.exception())
             self._waiting.append(asked)
         if self._worker is None:
@@ -433,7 +449,7 @@ def wanted_of(properties: RawJson, *, lenient: bool = False) -> Wanted:
 
 
 def _object(text: str) -> dict[str, msgspec.Raw]:
-    """Raise InvalidError unless the text is an object or null."""
+    """Decode the resource's arguments. Raise InvalidError unless the text is an object or null."""
     try:
         return msgspec.json.decode(text, type=dict[str, msgspec.Raw] | None) or {}
     except msgspec.DecodeError as error:

@@ -49,9 +49,9 @@ DEFAULT_TIMEOUTS = Timeouts()
 STATE_LOCK_WAIT = "-lock-timeout=60s"
 """Wait for a user's own apply in the same folder."""
 
+# Length limits for errors. The end is kept, because it gives the cause.
 DETAIL_CHARS_MAX = 600
 TEXT_CHARS_MAX = 2000
-"""Length limits for errors. The end is kept, because it gives the cause."""
 
 _EXIT_POLL_S = 0.02
 _COLOR = re.compile(r"\x1b\[[0-9;]*m")
@@ -125,7 +125,8 @@ class _Line(msgspec.Struct):
 
 def find_program(given: str, environ: Mapping[str, str]) -> str:
     """Return the path of `given`, or by default of terraform or tofu. Raise NotFoundError if it is missing."""
-    for name in (given,) if given else PROGRAMS:
+    names = (given,) if given else PROGRAMS
+    for name in names:
         if path := shutil.which(name, path=environ.get("PATH", os.defpath)):
             return path
     tried = given or " nor ".join(PROGRAMS)
@@ -224,8 +225,8 @@ class TerraformProgram:
 def outcome(code: int, out: bytes, err: bytes) -> Outcome:
     """Parse a command's JSON lines. If it failed without a diagnostic, use the end of its output."""
     lines = [line for line in map(_line, out.splitlines()) if line is not None]
-    told = [line.diagnostic for line in lines if line.diagnostic and line.diagnostic.severity == "error"]
-    errors = [Diagnostic(d.summary, d.detail, d.address, d.range.filename if d.range else "") for d in told]
+    diagnostics = [line.diagnostic for line in lines if line.diagnostic and line.diagnostic.severity == "error"]
+    errors = [Diagnostic(d.summary, d.detail, d.address, d.range.filename if d.range else "") for d in diagnostics]
     if code and not errors:
         errors = [Diagnostic(_plain(err) or _plain(out) or f"the command exited with code {code}")]
     changes = {line.change.resource.addr: line.change.action for line in lines if line.change is not None}
@@ -252,7 +253,10 @@ def _read(file: BinaryIO) -> bytes:
 
 
 async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> int:
-    """Poll, since an asyncio subprocess is killed when the loop closes, and conda's Python lacks pidfds."""
+    """Wait for the process, and return its exit code.
+
+    It polls, since an asyncio subprocess is killed when the loop closes, and conda's Python lacks pidfds.
+    """
     while (code := process.poll()) is None:  # noqa: ASYNC110 - there is no event to await
         await asyncio.sleep(_EXIT_POLL_S)
     return code
@@ -274,7 +278,8 @@ async def _interrupt(process: "subprocess.Popen[bytes]", timeout_s: float) -> No
 REMOTE_CACHE_S = 10.0
 """Cache lifetime of a remote state. It can change unnoticed, so each poll of a group rereads it."""
 
-Mark = tuple[tuple[str, int, int], ...]
+Stamp = tuple[tuple[str, int, int], ...]
+"""The path, size and modification time of each file that the cached state depends on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,7 +336,7 @@ class TerraformState:
         self._clock = clock
         self._reading = asyncio.Lock()
         self._seen: dict[str, InState] = {}
-        self._mark: Mark | None = None
+        self._stamp: Stamp | None = None
         self._seen_s = 0.0
 
     async def read(self, *, locked: bool = False) -> States:
@@ -342,20 +347,21 @@ class TerraformState:
         try:
             return await self._current()
         except NotInitialisedError:
-            async with nullcontext(-1) if locked else self._folder.locked() as lock:
-                return await self._initialised(lock)
+            locking = nullcontext(-1) if locked else self._folder.locked()
+            async with locking as lock:
+                return await self._initialise(lock)
 
     async def _current(self) -> States:
         async with self._reading:
             if not self._is_current():
-                mark = self._current_mark()
+                stamp = self._current_stamp()
                 now_s = self._clock.monotonic_s()
-                self._seen = await self._pulled()
-                self._mark = mark
+                self._seen = await self._pull()
+                self._stamp = stamp
                 self._seen_s = now_s
         return self._seen
 
-    async def _initialised(self, lock: int) -> States:
+    async def _initialise(self, lock: int) -> States:
         """Run `init`, unless the previous lock holder already did."""
         with suppress(NotInitialisedError):
             return await self._current()
@@ -367,15 +373,15 @@ class TerraformState:
 
     def forget(self) -> None:
         """Invalidate the cache."""
-        self._mark = None
+        self._stamp = None
 
     def _is_current(self) -> bool:
-        if self._mark is None or self._mark != self._current_mark():
+        if self._stamp is None or self._stamp != self._current_stamp():
             return False
         is_remote = (self._program.data_folder / "terraform.tfstate").exists()
         return not is_remote or self._clock.monotonic_s() < self._seen_s + REMOTE_CACHE_S
 
-    async def _pulled(self) -> dict[str, InState]:
+    async def _pull(self) -> dict[str, InState]:
         if not self._folder.path.is_dir():
             return {}
         self._folder.check_owners()
@@ -384,7 +390,7 @@ class TerraformState:
         except ValueError as error:  # invalid JSON or UTF-8
             raise UnavailableError(f"could not read Terraform's state in {self._folder.path}: {error}") from error
 
-    def _current_mark(self) -> Mark:
+    def _current_stamp(self) -> Stamp:
         """Return a stamp that changes with any local state file or the selected workspace."""
         folder = self._folder.path
         own = [folder / "terraform.tfstate", self._program.data_folder / "environment"]

@@ -48,6 +48,8 @@ class Machine:
 
 
 class _Note(msgspec.Struct):
+    """A machine's exact tags and logical ID, stored in the file's `//` comment."""
+
     tags: dict[str, str] = msgspec.field(name="Tags", default_factory=dict)
     logical_id: str | None = msgspec.field(name="LogicalID", default=None)
     converted: dict[str, str] = msgspec.field(name="Converted", default_factory=dict)
@@ -71,7 +73,7 @@ def _map(given: Mapping[str, str], tags: Mapping[str, str]) -> object:
 
 
 def _pairs(given: Mapping[str, str], tags: Mapping[str, str]) -> object:
-    """`name:value`, as InfraKit writes them for SoftLayer."""
+    """Format tags as a list of `name:value`, as InfraKit writes them for SoftLayer."""
     return [f"{name}:{value}" if value else name for name, value in {**given, **tags}.items()]
 
 
@@ -85,9 +87,11 @@ def _label_pairs(given: Mapping[str, str], tags: Mapping[str, str]) -> object:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """The attribute paths for tags and Init in a resource type.
+    """Where a resource type takes tags and Init, as paths of attributes.
 
-    `is_base64`: the provider expects Init in Base64. `packs`: the provider restricts tags, so they are packed.
+    `write` merges the user's tags and the machine's into the provider's format. `is_base64`: the provider expects
+    Init in Base64. `packs`: the provider restricts tags, so they are packed (cloud/tags.py). `hostname`: the
+    machine's name is also set as its hostname.
     """
 
     tags: tuple[str, ...]
@@ -213,8 +217,10 @@ def _is_object(raw: msgspec.Raw | None) -> bool:
 
 def _get(value: Mapping[str, msgspec.Raw], path: tuple[str, ...]) -> msgspec.Raw | None:
     raw = value.get(path[0])
-    if len(path) == 1 or not _is_object(raw):
-        return raw if len(path) == 1 else None
+    if len(path) == 1:
+        return raw
+    if not _is_object(raw):
+        return None
     assert raw is not None
     return _get(msgspec.json.decode(raw, type=dict[str, msgspec.Raw]), path[1:])
 
@@ -257,9 +263,11 @@ def decoded(name: str, text: bytes) -> Machine:
     [(type, value)] = found
     kind = KINDS.get(type)
     written = _tags_in(_get(value, kind.tags if kind else ("tags",)))
-    if comment is None or (note := comment.skep) is None:
+    note = None if comment is None else comment.skep
+    if note is None:  # InfraKit wrote this file
         tags = _tags_in(value.get("tags")) or written
         return Machine(name, type, tags, tags.get(LOGICAL_ID_TAG))
+    # Replace the tags that `encoded` added or converted with their exact form from the note.
     added = _all_tags(name, InstanceSpec(tags=note.tags, logical_id=note.logical_id)) if kind else {}
     own = _without(written, labelled(added) if kind and kind.packs else map(_plain, added))
     return Machine(name, type, _without(own, readable(note.converted)) | note.converted | note.tags, note.logical_id)

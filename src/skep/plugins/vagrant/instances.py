@@ -46,12 +46,15 @@ LOG_BYTES = 1024 * 1024
 
 
 class VagrantInstances:
-    """Implements ports.InstancePlugin. It never queries a machine's status, which takes Vagrant seconds each time."""
+    """Creates and destroys Vagrant machines, and lists them from their folders. Implements ports.InstancePlugin.
+
+    It never queries a machine's status, which takes Vagrant seconds each time. `folder` is created with the first
+    machine. InfraKit's machines in it are managed too.
+    """
 
     def __init__(
         self, folder: Path, clock: Clock, template: Template | None = None, vagrant: Vagrant | None = None
     ) -> None:
-        """The folder is created with the first machine. InfraKit's machines in it are managed too."""
         self._folders = Folders(folder.absolute())
         self._clock = clock
         self._template = template
@@ -67,7 +70,7 @@ class VagrantInstances:
         return True
 
     async def validate(self, properties: RawJson) -> None:
-        """The template is not validated, because the tags it uses are known only at creation."""
+        """Check the properties. The template is not checked, because the tags it uses are known only at creation."""
         read_machine(properties)
 
     async def provision(self, spec: InstanceSpec) -> str:
@@ -75,7 +78,7 @@ class VagrantInstances:
         files = self._files(spec, machine)
         name = machine_name(spec.tags.get(REQUEST_TAG, ""))
         async with self._locked(name):
-            with self._disk(f"create machine {name}"):
+            with self._disk_errors(f"create machine {name}"):
                 await self._create(name, machine, files, spec)
         return name
 
@@ -154,7 +157,7 @@ class VagrantInstances:
         if not is_machine_name(instance):
             return
         async with self._locked(instance):
-            with self._disk(f"destroy machine {instance}"):
+            with self._disk_errors(f"destroy machine {instance}"):
                 if self._folders.stage(instance) is not None:
                     await self._destroy(instance)
 
@@ -176,7 +179,7 @@ class VagrantInstances:
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List machines by name. Skip invalid folders, and booting machines, which InfraKit would take as ready."""
-        with self._disk("list the machines"):
+        with self._disk_errors("list the machines"):
             names = [name for name in self._folders.names(self._clock.wall_s()) if name not in self._booting]
             found = [folder for name in names if (folder := self._found(name))]
             for name in names:
@@ -213,7 +216,7 @@ class VagrantInstances:
                 if self._folders.stage(name) in {None, Stage.DONE}:
                     return
                 try:
-                    with self._disk(f"destroy machine {name}"):
+                    with self._disk_errors(f"destroy machine {name}"):
                         await self._destroy(name)
                 except SkepError as error:
                     log.warning("could not destroy machine", machine=name, error=str(error))
@@ -226,7 +229,8 @@ class VagrantInstances:
             yield
 
     @contextmanager
-    def _disk(self, act: str) -> Iterator[None]:
+    def _disk_errors(self, act: str) -> Iterator[None]:
+        """Turn a disk error into an UnavailableError that names `act`."""
         try:
             yield
         except OSError as error:

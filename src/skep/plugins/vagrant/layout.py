@@ -26,9 +26,9 @@ from skep.system.files import try_lock, write_atomically
 
 # --- Properties and Vagrantfile
 
+# InfraKit's defaults (infrakit-compat.md 5.1).
 CPUS = 2
 MEMORY_MIB = 512
-"""InfraKit's defaults (infrakit-compat.md 5.1)."""
 
 SIZED = ("virtualbox", "libvirt", "parallels", "hyperv")
 """Providers that support the settings `memory` and `cpus`."""
@@ -68,7 +68,8 @@ def read_machine(properties: RawJson) -> Machine:
     faults = list(_faults(given))
     if faults:
         raise InvalidError(faults)
-    cpus, memory = (int(str(given[name])) for name in ("CPUs", "Memory"))
+    cpus = int(str(given["CPUs"]))
+    memory = int(str(given["Memory"]))
     return Machine(str(given["Box"]), cpus, memory, str(given["Provider"]), given)
 
 
@@ -417,7 +418,7 @@ def _was_begun(path: Path) -> bool:
 
 
 def _stage(marker: str | None) -> Stage:
-    """An empty or unknown marker counts as BEGUN."""
+    """Return the stage that a marker file's text names. An empty or unknown marker counts as BEGUN."""
     if marker is None:
         return Stage.DONE
     return Stage.LEAVING if marker == Stage.LEAVING else Stage.BEGUN

@@ -43,9 +43,10 @@ nothing. `destroy` runs even if recording fails, as on a full disk.
 """
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+# Indexes of /proc/PID/stat fields after the name (proc(5): 3 and 22).
 _STATE = 0
 _START = 19
-"""Indexes of /proc/PID/stat fields after the name (proc(5): 3 and 22)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +64,10 @@ def running_pid(folder: Path) -> int | None:
     if noted is None:
         return None
     stat = _text(Path("/proc") / str(noted.pid) / "stat")
-    return noted.pid if _runs(stat) and _parsed(f"{_text(_BOOT_ID).strip()} {stat}") == noted else None
+    if not _runs(stat):
+        return None
+    current = _parsed(f"{_text(_BOOT_ID).strip()} {stat}")
+    return noted.pid if current == noted else None
 
 
 def forget(folder: Path) -> None:
@@ -72,7 +76,7 @@ def forget(folder: Path) -> None:
 
 
 def _parsed(text: str) -> _Process | None:
-    """Return None for an incomplete record, which means that `vagrant up` never started."""
+    """Parse a process record. Return None if it is incomplete, which means that `vagrant up` never started."""
     head, _, rest = text.rpartition(")")
     words = head.split(maxsplit=2)
     fields = rest.split()
@@ -98,11 +102,11 @@ def _text(path: Path) -> str:
 
 
 UP_IDLE_S = 3600.0
-"""An idle timeout, because a box download can take any time. Vagrant limits its other waits itself."""
+"""Idle timeout of `vagrant up`. A box download can take any time, and Vagrant limits its other waits itself."""
 DESTROY_IDLE_S = 600.0
-"""A hypervisor that is idle for ten minutes during a destroy has hung."""
+"""Idle timeout of `vagrant destroy`. A hypervisor that is idle for ten minutes during a destroy has hung."""
 ASK_IDLE_S = 120.0
-"""A machine that has just booted answers within seconds."""
+"""Idle timeout of `vagrant ssh`. A machine that has just booted answers within seconds."""
 SIMULTANEOUS = 4
 """Limit for concurrent `up`, and for `destroy`. Boxes take gigabytes, and Vagrant imports them one at a time."""
 STOP_WITHIN_S = 5.0
@@ -132,14 +136,16 @@ LINE_MIN = 8
 
 LIST_ADDRESSES = "PATH=$PATH:/sbin ip -o -4 address show scope global"
 ADDRESSES = "addresses"
-"""The command, and the file in the machine's folder that gets its output."""
+"""The file in the machine's folder that gets the output of LIST_ADDRESSES."""
 _ADDRESS = re.compile(r"^\d+: (?!docker|br-)(\S+)\s+inet ([\d.]+)/", re.MULTILINE)
 
 
 def private_address(listing: str) -> str:
     """The address of the second interface, or of the only one. Vagrant keeps the first for itself, often behind NAT."""
-    addresses = list(dict(_ADDRESS.findall(listing)).values())
-    return addresses[:2][-1] if addresses else ""
+    addresses: list[str] = list(dict(_ADDRESS.findall(listing)).values())
+    if len(addresses) > 1:
+        return addresses[1]
+    return addresses[0] if addresses else ""
 
 
 class Vagrant:
@@ -161,7 +167,7 @@ class Vagrant:
 
     async def up(self, folder: Path, provider: str, script: str) -> None:
         """Run `vagrant up`. Raise RejectedError with the redacted end of its output, or UnavailableError on timeout."""
-        arguments = ["up", *(["--provider", provider] if provider else [])]
+        arguments = ["up", "--provider", provider] if provider else ["up"]
         async with self._up_slots:
             await self._run(arguments, folder, UP_IDLE_S, script)
 
@@ -212,14 +218,18 @@ class Vagrant:
                 await asyncio.sleep(POLL_S)
 
     async def _run(self, arguments: Sequence[str], folder: Path, idle_s: float, script: str, output: str = LOG) -> None:
-        said = f"vagrant {' '.join(arguments)}"
+        """Run Vagrant until it exits, and stop it on an idle timeout or a cancellation.
+
+        The secrets of `script`, the machine's Init, are kept out of errors. `output` names the file for its output.
+        """
+        command = f"vagrant {' '.join(arguments)}"
         process = await self._start(arguments, folder, output)
         try:
             status = await unless_idle(process.wait(), process.pid, idle_s)
         except TimeoutError as error:
             await self._stop(process)
             raise UnavailableError(
-                f"{said} made no progress for {idle_s:.0f} s{_quoted(folder / output, script)}"
+                f"{command} made no progress for {idle_s:.0f} s{_quoted(folder / output, script)}"
             ) from error
         except BaseException:
             await self._stop(process)
@@ -228,7 +238,8 @@ class Vagrant:
         if status != 0:
             ended = f"exit status {status}" if status > 0 else signal.Signals(-status).name
             words = _quoted(folder / output, script)
-            raise RejectedError(f"{said} failed: {ended}{f' ({CHOOSE})' if _UNUSABLE.search(words) else ''}{words}")
+            hint = f" ({CHOOSE})" if _UNUSABLE.search(words) else ""
+            raise RejectedError(f"{command} failed: {ended}{hint}{words}")
 
     async def _stop(self, process: asyncio.subprocess.Process) -> None:
         """Stop the process. If the caller is cancelled again, the stop continues and `close` awaits it."""
@@ -323,6 +334,7 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 
 def _quoted(log: Path, script: str) -> str:
+    """Return the redacted end of a log, as the suffix of an error message."""
     with suppress(OSError):
         if tail := without_secrets(last_text(log, TAIL_BYTES), script):
             return f":\n{tail}"
@@ -343,9 +355,9 @@ def without_secrets(output: str, script: str, lines_max: int = TAIL_LINES) -> st
 
     Shell traces and lines that repeat the script are dropped.
     """
-    lines = {line.strip() for line in script.splitlines() if len(line.strip()) >= LINE_MIN}
+    script_lines = {line.strip() for line in script.splitlines() if len(line.strip()) >= LINE_MIN}
     kept = []
     for line in _CONTROL.sub("", output.replace("\r", "\n")).splitlines():
-        if line.strip() and not _ECHO.match(line) and not any(told in line for told in lines):
+        if line.strip() and not _ECHO.match(line) and not any(script_line in line for script_line in script_lines):
             kept.append(line.rstrip())
     return redacted("\n".join(kept[-lines_max:]), [script])
