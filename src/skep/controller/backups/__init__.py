@@ -1,5 +1,4 @@
-"""Backs up, restores and moves volumes with restic jobs. `planner/backups/` decides, and this package observes and
-acts.
+"""Backs up, restores and moves volumes with restic jobs. It observes and acts, and `planner/backups/` decides.
 
 Each backup, restore or move is a *transfer*: a stored state machine. Its copies are made by short *jobs*, which are
 services or containers that run restic on the volume's node. A *pin* keeps a service on the node that has its data. A

@@ -1,4 +1,7 @@
-"""Stores what a restic job shows about its repository: damage, or its loss. `planner/backups/findings.py` decides."""
+"""Stores what a restic job shows about its repository: damage, or its loss.
+
+`planner/backups/findings.py` decides.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -45,8 +48,7 @@ class Findings:
         """Store the ID that a job has found, or "" for no repository, and note which last backups are lost or back.
 
         Volumes and stacks come first, so that a crash in between leaves the old ID to be missed again. `new` is the
-        record for
-        a repository that has none yet.
+        record for a repository that has none yet.
         """
 
         def address_of(cluster: str, node: str) -> str:

@@ -29,8 +29,7 @@ RECALL_S = 2.0
 
 
 class TransferGuard:
-    """Wraps the `Backend` of workloads, and has a workload stopped while a transfer or a half-restored volume needs
-    that.
+    """Wraps the `Backend` of workloads, and keeps one stopped while a transfer or a half-restored volume needs that.
 
     While no transfer is active, it only reads the marks of partial copies, once in each term. `wake` asks for a
     reconcile.
@@ -65,9 +64,7 @@ class TransferGuard:
         return replace(resolved, desired=replace(resolved.desired, halted=halt.why), poll_s=poll_s)
 
     async def _recall(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> str:
-        """Have the store corrected from the cluster's marks. Returns why that has failed, so that the workload waits,
-        or "".
-        """
+        """Have the store corrected from the cluster's marks. Returns why the workload must wait for that, or ""."""
         spec = spec_of(document.spec)
         if isinstance(spec, WorkloadSpec) and any(map(is_local, spec.mounts)) and not document.removed:
             try:
@@ -77,10 +74,10 @@ class TransferGuard:
         return ""
 
     async def _halt(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Halt | None:
-        """The stop that the workload's volumes ask for, if any. Transfers that are past their deadline are failed
-        first.
+        """The stop that the workload's volumes ask for, if any.
 
-        Their failure is thus stored before the workload starts, so they cannot move the pin after that.
+        A transfer that is past its deadline is failed first. That is thus stored before the workload starts, so the
+        transfer cannot move the pin afterwards.
         """
         spec = spec_of(document.spec)
         cluster = record.made_in or self._topology.cluster_of(document, world)

@@ -24,8 +24,7 @@ class MountWatch:
     """A leader task that lists the containers, and has a job look for files in the anonymous volumes of doubtful ones.
 
     The jobs for a container become rarer with its age, until they are `interval_s` apart. With an interval of 0 or
-    without
-    the job's image, this starts no job, and only follows what commands have found.
+    without the job's image, this starts no job, and only follows what commands have found.
     """
 
     def __init__(

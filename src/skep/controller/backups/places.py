@@ -87,9 +87,7 @@ class Places:
     # --- Requests
 
     async def cluster_of(self, volume: str, named: str) -> str:
-        """Find a volume's cluster: the named one, or the one that knows the volume, or the only one. This calls no
-        engine.
-        """
+        """Find a volume's cluster: the named one, the one that knows it, or the only one. This calls no engine."""
         names = await self.clusters.names()
         if named and named not in names:
             raise NotFoundError(unplaced(named, names))
@@ -198,9 +196,7 @@ class Places:
         return replace(observed, users=tuple(users.values()), dependants=stored.dependants)
 
     async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
-        """The workloads that depend on the volumes' users. A user may belong to another stack, whose graph then counts
-        too.
-        """
+        """The workloads that depend on the volumes' users. A user may belong to another stack, which counts too."""
         users = await self._declared(replace(stored, dependants=()))
         graph: dict[str, tuple[Dependency, ...]] = {}
         for stack in sorted({user.spec.stack.stack for user in users.values() if user.spec.stack}):

@@ -136,9 +136,7 @@ class StackVolumes:
     # --- The transfer
 
     async def start(self, request: StackVolumesRequest) -> StoredTransfer:
-        """Store the transfer of the planned items, unless its ID has one. Its steps notice what has changed since the
-        plan.
-        """
+        """Store the transfer of the planned items, unless its ID has one. Its steps notice what has changed since."""
         await self._places.marks.recall(request.cluster)
         async with self._places.pins.lock(request.cluster):
             if known := self.find(request.cluster, request.stack, request.id):

@@ -36,8 +36,7 @@ def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
     """The node whose attempt to open the repository counts. `outcomes` are by node.
 
     A wrong password comes first, then a success, then a missing repository, and then any other failure. A folder may
-    hold
-    another repository on each node, so one wrong password outweighs any success.
+    hold another repository on each node, so one wrong password outweighs any success.
     """
 
     def rank(node: str) -> int:

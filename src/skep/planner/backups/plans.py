@@ -277,8 +277,7 @@ def _default_target(request: TransferRequest, survey: VolumeSurvey) -> Node:
     """Choose the node for a restore that names none.
 
     That is the volume's home. If it has none, it is the node of the volumes that share its services, or else the node
-    with
-    the fewest volumes among those that can run these services.
+    with the fewest volumes among those that can run these services.
     """
     volume = request.volume
     data = survey.data

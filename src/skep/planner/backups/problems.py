@@ -222,8 +222,7 @@ def loss_problems(
     """The problem of a repository that was emptied or replaced, if it was.
 
     `volumes` and `stacks` have a policy with this repository, and no backup since its loss. The problem lasts as long
-    as
-    there are any, and at least a day.
+    as there are any, and at least a day.
     """
     since_s = max((loss.at_s for loss in record.losses.values()), default=None)
     if since_s is None or not (volumes or stacks or abs(now_s - since_s) < SHOWN_S):

@@ -180,8 +180,7 @@ def _hostname(inputs: JobInputs) -> str:
     """The job's host name, which the jobs of one lane on one node share.
 
     restic takes a lock for stale if it has this host's name, and its process is not in this container. So a job can
-    remove
-    the lock of a killed one of its lane, and never that of a job that still runs.
+    remove the lock of a killed one of its lane, and never that of a job that still runs.
     """
     order = inputs.order
     lane = order.lane if order.lane and order.node else order.name

@@ -70,8 +70,7 @@ def with_targets(
     """Give each item of a restore the node that gets it. Also returns the refusals.
 
     Volumes that share a service form a group, which gets one node. `named` is the node of the request, and `presence`
-    says
-    which nodes have each volume.
+    says which nodes have each volume.
     """
     items = {item.volume: item for item in request.items}
     refusals: list[str] = []
@@ -309,8 +308,7 @@ def stop_notes(items: Sequence[TransferItem], stop_s: float, services: int, last
     """The plan's estimate of a backup's stop, and a warning if that would pass the deadline `stop_s`.
 
     `last_s` is the last such outage, or 0. Without one, the estimate goes by the number of `services`, and by the node
-    with
-    the most data, because nodes read their volumes at the same time.
+    with the most data, because nodes read their volumes at the same time.
     """
     stopped = [item for item in items if not item.is_running]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):

@@ -17,8 +17,10 @@ from skep.model.transfers import Dependant, StoredTransfer
 from skep.planner.backups.observation import TransferObservation, User
 
 GRACE_S = 60.0
-"""A dependency that is optional, or need only have started, gets this long to become healthy. Until then its name
-does not resolve, and its dependants had it before the stop."""
+"""The time to become healthy for a dependency that is optional, or need only have started.
+
+Until it is healthy its name does not resolve, and its dependants had that name before the stop.
+"""
 
 Graph = Mapping[str, tuple[Dependency, ...]]
 """The dependencies of workloads. All names are those of workloads."""

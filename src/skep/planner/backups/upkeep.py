@@ -240,8 +240,7 @@ def has_gone_back(
     """Whether the store has gone back in time: the repository has a later backup of the volume that it does not know.
 
     `documents` are those of the volume's cluster, and `backups_s` are the times of the volume's backups in the
-    repository.
-    A backup that has failed may have been confirmed all the same, so each stored draft counts as known.
+    repository. A backup that has failed may have been confirmed all the same, so each stored draft counts as known.
     """
     good = next((document.last_good for document in documents if document.volume == covered.volume), None)
     transfers = (stored for document in documents for stored in document.transfers)
