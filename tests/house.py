@@ -2,6 +2,7 @@
 
 import ast
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 FUNCTION_LINES_MAX = 60
@@ -32,7 +33,7 @@ def drawer_faults(files: list[Path]) -> list[str]:
 
 
 def docstring_faults(files: list[Path]) -> list[str]:
-    """Public modules, classes and functions that don't say what they give."""
+    """Public modules, classes and functions without a docstring, and docstrings that begin with a field."""
     faults = []
     for file in files:
         tree = ast.parse(file.read_text())
@@ -43,6 +44,41 @@ def docstring_faults(files: list[Path]) -> list[str]:
                 continue
             if not node.name.startswith("_") and ast.get_docstring(node) is None:
                 faults.append(f"{file}:{node.lineno}: {node.name} has no docstring")
+            if (ast.get_docstring(node) or "").startswith("`") and isinstance(node, ast.ClassDef):
+                faults.append(f"{file}:{node.lineno}: say first what {node.name} is")
+    return faults
+
+
+def _assignments(files: list[Path]) -> Iterator[tuple[Path, ast.Assign]]:
+    for file in files:
+        yield from ((file, node) for node in ast.walk(ast.parse(file.read_text())) if isinstance(node, ast.Assign))
+
+
+def packing_faults(files: list[Path]) -> list[str]:
+    """Assignments that state several facts: `a, b = x, y` and `a = b = x`. A swap is one fact."""
+    faults = []
+    for file, node in _assignments(files):
+        is_chain = len(node.targets) > 1
+        if is_chain or _is_packed(node.targets[0], node.value):
+            faults.append(f"{file}:{node.lineno}: give each assignment a statement of its own")
+    return faults
+
+
+def _is_packed(target: ast.expr, value: ast.expr) -> bool:
+    if not (isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple)):
+        return False
+    written = {ast.unparse(part) for part in target.elts}
+    read = {ast.unparse(part) for part in value.elts}
+    return not written & read
+
+
+def wiring_faults(files: list[Path]) -> list[str]:
+    """Assignments to an attribute of another object. No import contract sees the calls that these make possible."""
+    faults = []
+    for file, node in _assignments(files):
+        for target in node.targets:
+            if isinstance(target, ast.Attribute) and ast.unparse(target.value) != "self":
+                faults.append(f"{file}:{node.lineno}: set {ast.unparse(target)} in wiring.py")
     return faults
 
 

@@ -52,6 +52,15 @@ def test_what_is_public_says_what_it_gives() -> None:
     assert _told(house.docstring_faults(_python("src"))) == ""
 
 
+def test_an_assignment_states_one_fact() -> None:
+    assert _told(house.packing_faults(_python("src"))) == ""
+
+
+def test_callbacks_between_features_are_declared_in_one_place() -> None:
+    files = [file for file in _python("src/skep/controller/features") if file.name != "wiring.py"]
+    assert _told(house.wiring_faults([*files, ROOT / "src/skep/controller/control_plane.py"])) == ""
+
+
 def test_nothing_unfinished_and_no_machine_is_published() -> None:
     assert _told(house.text_faults(_published())) == ""
 
@@ -93,6 +102,7 @@ def test_a_drawer_is_found(name: str) -> None:
         ("", 1),
         ('"""Says."""\n', 0),
         ('"""Says."""\n\n\nclass Thing:\n    pass\n', 1),
+        ('"""Says."""\n\n\nclass Thing:\n    """`size` is in bytes."""\n', 1),
         ('"""Says."""\n\n\nasync def act():\n    pass\n', 1),
         ('"""Says."""\n\n\ndef _act():\n    pass\n', 0),
     ],
@@ -101,6 +111,23 @@ def test_a_missing_docstring_is_found(tmp_path: Path, text: str, faults: int) ->
     file = tmp_path / "thing.py"
     file.write_text(text)
     assert len(house.docstring_faults([file])) == faults
+
+
+@pytest.mark.parametrize(
+    ("text", "packed", "wired"),
+    [
+        ("a, b = 1, 2", 1, 0),
+        ("self.a = a = 1", 1, 0),
+        ("a, b = pair", 0, 0),
+        ("old, self.new = self.new, []", 0, 0),
+        ("core.pins.search = search", 0, 1),
+        ("self.core.search = search", 0, 1),
+    ],
+)
+def test_a_packed_or_hidden_assignment_is_found(tmp_path: Path, text: str, packed: int, wired: int) -> None:
+    file = tmp_path / "thing.py"
+    file.write_text(text)
+    assert (len(house.packing_faults([file])), len(house.wiring_faults([file]))) == (packed, wired)
 
 
 @pytest.mark.parametrize(
