@@ -3,7 +3,7 @@
 Swarm stops a task before it starts the replacement, so a drain also waits for the replicas to run elsewhere. skep's own
 services move first, at their own update pace (semantics.md N12, N14, N15).
 
-`NodeDrain` has the steps; start at its `remove`. `Moves` moves the services, with the constraints that
+`NodeDrain` has the steps; start at its `remove`. `ServiceMover` moves the services, with the constraints that
 `model/service_drain.py` builds. A run is one execution of a job. It cannot move, so a drain gives it time to end.
 """
 
@@ -13,20 +13,20 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
-from skep.model.engine import ALIVE, EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.engine import ALIVE_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.nodes import drain_of, label_drift, relabelled
 from skep.model.service_drain import (
+    excluded_nodes,
     halts_on_failure,
     is_halted,
-    is_moved,
     is_settled,
     is_updating,
-    leaving,
-    nodes_left,
-    one_leaving,
-    returned,
+    should_move_first,
+    with_nodes_allowed,
+    with_nodes_excluded,
+    with_one_replica_leaving,
 )
 from skep.model.service_update import disturbs_others, may_disturb
 from skep.model.state import Phase
@@ -49,7 +49,7 @@ The wait is limited, because the replica may need this machine's replacement.
 STARTING_S = 30.0
 """How long to wait for starting replicas. A replica in a crash loop is always starting."""
 
-_STARTING = ALIVE - {"running"}
+_STARTING = ALIVE_STATES - {"running"}
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -60,7 +60,7 @@ class Slot:
     number: int
 
 
-def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
+def slots_to_move(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
     """Return the replicas among a node's `tasks` that must move. A repeated drain (`again`) adds stopped ones."""
     replicas = (task for task in tasks if task.slot and not task.run)
     return frozenset(_slot(task) for task in replicas if task.runs or (again and _was_stopped(task)))
@@ -68,7 +68,7 @@ def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
 
 def active_runs(tasks: Sequence[Task]) -> list[str]:
     """Name the runs that have a container among a node's `tasks`, or are about to."""
-    return sorted({t.run for t in tasks if t.run and t.state in ALIVE and t.desired_state in LIVE})
+    return sorted({t.run for t in tasks if t.run and t.state in ALIVE_STATES and t.desired_state in WANTED_STATES})
 
 
 def _was_stopped(task: Task) -> bool:
@@ -94,7 +94,7 @@ async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingRe
         return PendingReplicas((), ())
     live: dict[Slot, list[Task]] = {}
     for task in await manager.tasks({"service": sorted({slot.service for slot in slots})}):
-        if task.desired_state in LIVE and _slot(task) in slots:
+        if task.desired_state in WANTED_STATES and _slot(task) in slots:
             live.setdefault(_slot(task), []).append(task)
     missing = {slot: tasks for slot, tasks in live.items() if not any(t.runs for t in tasks)}
     placeable = [slot for slot, tasks in missing.items() if not _is_unplaceable(tasks)]
@@ -107,7 +107,7 @@ def _is_unplaceable(tasks: Iterable[Task]) -> bool:
 
 def _replaces(task: Task, old: Task, service: Service) -> bool:
     """Whether the current move created the task. An earlier drain of the node used the same placement."""
-    is_recent = task.desired_state in LIVE or task.since_s >= service.update_began_s
+    is_recent = task.desired_state in WANTED_STATES or task.since_s >= service.update_began_s
     return is_recent and task.placement == service.placement and task.created_s >= old.created_s
 
 
@@ -115,7 +115,7 @@ def _slot(task: Task) -> Slot:
     return Slot(task.service_id, task.slot)
 
 
-class Moves:
+class ServiceMover:
     """Moves skep's services off a node with service updates, before the node is drained.
 
     The services named in `left` are not moved: the drain itself evicts them.
@@ -147,7 +147,7 @@ class Moves:
 
     async def candidates(self, node: Node) -> Sequence[Service]:
         """Return settled or already moving services. Updating any other would resume a stopped rollout."""
-        return [s for s in await self._movable_services(node) if is_settled(s) or node.id in nodes_left(s.spec)]
+        return [s for s in await self._movable_services(node) if is_settled(s) or node.id in excluded_nodes(s.spec)]
 
     async def _movable_services(self, node: Node) -> Sequence[Service]:
         """Return the movable services whose replicas on the node all use the current template.
@@ -160,7 +160,7 @@ class Moves:
             return []
         replicas = Counter(task.service_id for task in tasks)
         here = [service for service in await manager.services() if service.id in replicas]
-        found = [s for s in here if s.name not in self._left and is_moved(s, replicas[s.id])]
+        found = [s for s in here if s.name not in self._left and should_move_first(s, replicas[s.id])]
         current = [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
         return [s for s in current if not await self._disturbs_others(s, node)]
 
@@ -174,8 +174,8 @@ class Moves:
         """Add a constraint that keeps the services off the node. With `halt`, a failed replacement pauses its move."""
 
         def constrained(spec: JsonObject) -> JsonObject:
-            is_current = node.id in nodes_left(spec) and halts_on_failure(spec) == halt
-            return spec if is_current else leaving(spec, [node.id], halt=halt)
+            is_current = node.id in excluded_nodes(spec) and halts_on_failure(spec) == halt
+            return spec if is_current else with_nodes_excluded(spec, [node.id], halt=halt)
 
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
@@ -185,7 +185,7 @@ class Moves:
         """Move one replica of a settled service off a paused node. `end` keeps the others there."""
 
         def constrained(spec: JsonObject) -> JsonObject:
-            return spec if nodes_left(spec) else one_leaving(spec, node.id)
+            return spec if excluded_nodes(spec) else with_one_replica_leaving(spec, node.id)
 
         manager = await self._manager()
         for service in filter(is_settled, await manager.services({"id": [service_id]})):
@@ -194,7 +194,7 @@ class Moves:
     async def failure(self, node: Node) -> str:
         """Describe a failed replacement that has halted a move, or return ""."""
         manager = await self._manager()
-        halted = next((s for s in await manager.services() if is_halted(s) and node.id in nodes_left(s.spec)), None)
+        halted = next((s for s in await manager.services() if is_halted(s) and node.id in excluded_nodes(s.spec)), None)
         if halted is None:
             return ""
         exited = [t for t in await manager.tasks({"service": [halted.id]}) if t.state in EXITED_STATES]
@@ -204,16 +204,16 @@ class Moves:
 
     async def left_behind(self, node: Node) -> list[str]:
         """Name the movable services that run on the node and are not leaving it, such as after an outside update."""
-        return [s.name for s in await self._movable_services(node) if node.id not in nodes_left(s.spec)]
+        return [s.name for s in await self._movable_services(node) if node.id not in excluded_nodes(s.spec)]
 
     async def has_begun(self, node: Node) -> bool:
         """Whether any service is kept off the node."""
-        return any(node.id in nodes_left(s.spec) for s in await (await self._manager()).services())
+        return any(node.id in excluded_nodes(s.spec) for s in await (await self._manager()).services())
 
     async def remaining(self, node: Node) -> list[str]:
         """Name the replicas that have yet to move, each with the last error of its replacement, if any."""
         manager = await self._manager()
-        moved = {s.id: s for s in await manager.services() if node.id in nodes_left(s.spec)}
+        moved = {s.id: s for s in await manager.services() if node.id in excluded_nodes(s.spec)}
         tasks = await manager.tasks({"service": sorted(moved)}) if moved else []
         elsewhere = sorted((t for t in tasks if t.node_id != node.id), key=lambda t: t.created_s)
         here = {_slot(t): t for t in tasks if t.runs and t.node_id == node.id}
@@ -225,21 +225,21 @@ class Moves:
     async def is_over(self, node: Node) -> bool:
         """Whether all moved services have left the node, except unschedulable ones."""
         manager = await self._manager()
-        moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
+        moved = {s.id for s in await manager.services() if node.id in excluded_nodes(s.spec)}
         here = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs} & moved
         if not here:
             return True
         if self._clock.monotonic_s() - self._began_s < UNPLACED_S:
             return False
         tasks = await manager.tasks({"service": sorted(here)})
-        return here <= {t.service_id for t in tasks if t.desired_state in LIVE and _is_unplaceable([t])}
+        return here <= {t.service_id for t in tasks if t.desired_state in WANTED_STATES and _is_unplaceable([t])}
 
     async def only_unplaceable_left(self, node: Node, expected: frozenset[str]) -> bool:
         """Whether only the `expected` services have yet to leave, and the Swarm has found no node for them."""
         manager = await self._manager()
-        moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
+        moved = {s.id for s in await manager.services() if node.id in excluded_nodes(s.spec)}
         tasks = await manager.tasks({"service": sorted(moved)}) if moved else []
-        live = [t for t in tasks if t.desired_state in LIVE]
+        live = [t for t in tasks if t.desired_state in WANTED_STATES]
         here = {t.service_id for t in live if t.runs and t.node_id == node.id}
         unplaceable = {t.service_id for t in live if _is_unplaceable([t])}
         return here <= expected & unplaceable and not any(t.state in _STARTING for t in live)
@@ -250,8 +250,8 @@ class Moves:
         A replica that has completed meanwhile is on a node that both placements allow, so it does not run again.
         """
         for service in await (await self._manager()).services():
-            if node.id in nodes_left(service.spec):
-                await self._change(service, lambda spec: returned(spec, [node.id]), may_rerun=True)
+            if node.id in excluded_nodes(service.spec):
+                await self._change(service, lambda spec: with_nodes_allowed(spec, [node.id]), may_rerun=True)
 
     async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject], *, may_rerun: bool) -> None:
         """Apply `change` to the service's newest spec, and retry after a version conflict."""
@@ -305,7 +305,7 @@ class NodeDrain:
         self._cluster = cluster
         self._clock = clock
         self._random = random
-        self.moves = Moves(self.manager, clock, random, left)
+        self.moves = ServiceMover(self.manager, clock, random, left)
 
     async def manager(self) -> Engine:
         return await self._clusters.manager(self._cluster)
@@ -378,7 +378,7 @@ class NodeDrain:
         await advance(Phase.DRAIN)
         deadline_s = self._clock.monotonic_s() + wait_s
         tasks = await self.tasks_on(node)
-        slots = moving(tasks, again=node.availability == "drain")
+        slots = slots_to_move(tasks, again=node.availability == "drain")
         if node.availability != "drain":
             if active_runs(tasks):
                 await self._await_runs(node, wait_s * RUNS_SHARE)
@@ -452,7 +452,7 @@ class NodeDrain:
         if now is None or now.state == "down":
             return True
         tasks = await (await self.manager()).tasks({"node": [node.id]})
-        return not any(task.state in ALIVE for task in tasks)
+        return not any(task.state in ALIVE_STATES for task in tasks)
 
     async def wait_until(
         self, condition: Callable[[], Awaitable[bool]], within_s: float, poll_s: float = POLL_S

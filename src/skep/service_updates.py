@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from skep.model.engine import EXITED_STATES, LIVE, Service, Task, is_job
+from skep.model.engine import EXITED_STATES, WANTED_STATES, Service, Task, is_job
 from skep.model.errors import UnavailableError
 from skep.model.json import JsonObject
 from skep.model.service_stop import is_barred, with_stop
-from skep.model.service_update import STORED_LOGIN, Login, guarded
+from skep.model.service_update import STORED_LOGIN, Login, safe_update
 from skep.ports import Clock, Engine
 
 STOP_POLL_S = 0.1
@@ -31,7 +31,7 @@ async def send_update(
     """
     if tasks is None:
         tasks = await manager.tasks({"service": [live.id]})
-    update = guarded(live, tasks, spec, login, may_rerun=may_rerun)
+    update = safe_update(live, tasks, spec, login, may_rerun=may_rerun)
     if update is not None:
         await manager.update_service(live.id, live.version, update.spec, update.login)
     return update is not None
@@ -56,5 +56,5 @@ def _may_run(task: Task, before_stop: Service) -> bool:
     The stop begins another run of the job. Its tasks wait for a node for ever, so they do not count.
     """
     is_later = (task.job_iteration or 0) > (before_stop.job_iteration or 0)
-    is_wanted = task.desired_state in LIVE and task.state not in EXITED_STATES
+    is_wanted = task.desired_state in WANTED_STATES and task.state not in EXITED_STATES
     return is_wanted and not is_later and not is_barred(before_stop, task)

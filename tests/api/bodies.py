@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 
 
 def as_json(view: Any) -> dict[str, Any]:
-    return answer(type(view)).model_validate(view).model_dump(by_alias=True, mode="json")
+    return response_schema(type(view)).model_validate(view).model_dump(by_alias=True, mode="json")

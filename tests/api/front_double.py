@@ -39,7 +39,7 @@ from skep.model.views import (
     FieldView,
     Info,
     KeyView,
-    Listed,
+    ListedViews,
     MemberView,
     NodeChangeView,
     NodeListView,
@@ -346,13 +346,13 @@ class FrontDouble:
             self.shown = {Key.parse(view.key): view for view in shown}
         return tuple(self.shown[key] for key in sorted(self.shown) if kind in (None, key.kind))
 
-    async def listed(self, kind: Kind | None, fresh: bool = False) -> Listed:
+    async def listed(self, kind: Kind | None, fresh: bool = False) -> ListedViews:
         """As the core does: the containers and addresses of a workload are for who asks for it alone."""
         views = [
             view if view.kind != "workload" else replace(view, members=(), endpoints=())
             for view in await self.views(kind, fresh)
         ]
-        return Listed(views, [view.observed_age_s for view in views])
+        return ListedViews(views, [view.observed_age_s for view in views])
 
     async def view(self, key: Key) -> KeyView:
         self._ask()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.access import foreign_page
+from skep.api.access import cross_site_error
 from tests.api.front_double import FrontDouble
 from tests.api.tls_certificates import Subject
 from tests.api.tls_running import tls_running
@@ -30,7 +30,7 @@ HOST = (b"host", b"swarm.example:2476")
     ],
 )
 def test_other_sites_are_refused(who: str, headers: list[tuple[bytes, bytes]], refused: bool) -> None:
-    assert bool(foreign_page([HOST, *headers])) is refused
+    assert bool(cross_site_error([HOST, *headers])) is refused
 
 
 def test_what_another_site_asks_over_tls_is_not_done_and_logged_once(front: FrontDouble, tmp_path: Path) -> None:

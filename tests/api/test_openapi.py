@@ -59,7 +59,7 @@ with_objects = pytest.fixture(_whole, scope="module", name="with_objects")
 
 @pytest.fixture(scope="module")
 def over_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsRunning]:
-    with tls_running(LateFront(), tmp_path_factory.mktemp("tls"), look_every_s=60.0) as server:
+    with tls_running(LateFront(), tmp_path_factory.mktemp("tls"), reload_interval_s=60.0) as server:
         ann = server.authority.issue(Subject("ann"))
         with requests.Session() as session:  # the first request starts the controller, which /readyz would not
             session.trust_env = False

@@ -57,11 +57,11 @@ class TlsRunning(ServerThread):
 
 
 def tls_running(
-    front: ControlPlane, folder: Path, look_every_s: float = 0.0, handshake_s: float = DEADLINE_S
+    front: ControlPlane, folder: Path, reload_interval_s: float = 0.0, handshake_s: float = DEADLINE_S
 ) -> AbstractContextManager[TlsRunning]:
     """Served until the block ends; certificates are looked at with each connection unless told otherwise."""
     authority = TestAuthority(folder / "ca")
     own = authority.issue(Subject("server", usages=(SERVER, CLIENT)))
-    certificates = Certificates(ServerFiles(own.cert, own.key, authority.ca), look_every_s)
+    certificates = Certificates(ServerFiles(own.cert, own.key, authority.ca), reload_interval_s)
     server = TlsServer("127.0.0.1:0", create_api(front), certificates, handshake_s=handshake_s)
     return TlsRunning(authority, own, server).running()

@@ -10,7 +10,7 @@ from pathlib import Path
 from cryptography import x509
 
 from skep.certificates.ca import Use, wanted
-from skep.certificates.folder import CertificateFolder, Listed
+from skep.certificates.folder import CertificateFolder, ListedCertificate
 
 NOW_S = float(int(time.time()))
 SERVER, CLIENT, BOTH = (Use.SERVER,), (Use.CLIENT,), (Use.SERVER, Use.CLIENT)
@@ -23,11 +23,13 @@ def with_ca(path: Path) -> CertificateFolder:
     return made
 
 
-def server(folder: CertificateFolder, name: str = "node", *addresses: str, now_s: float = NOW_S) -> Listed:
+def server(folder: CertificateFolder, name: str = "node", *addresses: str, now_s: float = NOW_S) -> ListedCertificate:
     return folder.make(name, wanted(name, SERVER, addresses=addresses), now_s, 365)
 
 
-def client(folder: CertificateFolder, name: str = "ann", role: str = "admin", now_s: float = NOW_S) -> Listed:
+def client(
+    folder: CertificateFolder, name: str = "ann", role: str = "admin", now_s: float = NOW_S
+) -> ListedCertificate:
     return folder.make(name, wanted(name, CLIENT, role), now_s, 365)
 
 
@@ -36,7 +38,7 @@ def openssl(*words: str | Path) -> str:
     return run.stdout + run.stderr
 
 
-def verdict(listed: Listed, purpose: str, *more: str) -> str:
+def verdict(listed: ListedCertificate, purpose: str, *more: str) -> str:
     path = Path(listed.path)
     return openssl(
         "verify", "-x509_strict", "-purpose", purpose, *more, "-CAfile", path / "ca.pem", path / "cert.pem"
@@ -47,7 +49,7 @@ def content(path: Path) -> dict[str, bytes]:
     return {str(file.relative_to(path)): file.read_bytes() for file in path.rglob("*") if file.is_file()}
 
 
-def cert_of(listed: Listed) -> x509.Certificate:
+def cert_of(listed: ListedCertificate) -> x509.Certificate:
     path = Path(listed.path)
     return x509.load_pem_x509_certificate((path if path.is_file() else path / "cert.pem").read_bytes())
 
@@ -65,7 +67,7 @@ def _end(context: ssl.SSLContext, raw: socket.socket, told: list[str], name: str
         raw.close()
 
 
-def handshake(servers: Listed, clients: Listed, name: str) -> tuple[str, str]:
+def handshake(servers: ListedCertificate, clients: ListedCertificate, name: str) -> tuple[str, str]:
     """Whom the client saw, and whom the server saw; what was wrong where they saw nobody."""
     serving = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=f"{servers.path}/ca.pem")
     serving.verify_mode = ssl.CERT_REQUIRED

@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from skep.certificates.ca import DAY_S, SKEW_S, Use, Wanted, role_of, wanted
+from skep.certificates.ca import DAY_S, SKEW_S, CertificateRequest, Use, role_of, wanted
 from skep.certificates.folder import CertificateFolder
 from skep.model.errors import InvalidError, RefusedError
 from tests.certificates.samples import (
@@ -113,7 +113,7 @@ def test_no_two_have_the_same_serial_number(folder: CertificateFolder) -> None:
 
 def test_a_role_is_read_as_the_server_reads_it_whatever_its_case() -> None:
     unit = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, "SKEP:Viewer")
-    assert role_of(Wanted(x509.Name([unit]), CLIENT)) == "viewer"
+    assert role_of(CertificateRequest(x509.Name([unit]), CLIENT)) == "viewer"
 
 
 @pytest.mark.parametrize("role", ["admin", "viewer"])

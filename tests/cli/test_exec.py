@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from skep.cli import parser
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.exec import ExecRequest
 from skep.model.spec import Key
@@ -68,8 +68,8 @@ def test_replica_names_are_completed(server: Running, front: FrontDouble) -> Non
     rows = (MemberView("a", "web.3"), MemberView("b", "web", node="node-1"), MemberView("c", "web", node="a b"))
     front.shown[Key.parse(WORKLOAD.key)] = replace(WORKLOAD, members=rows)
     options = {"socket": str(server.path)}
-    eventually(lambda: offered("replica", "w", options), ["web"])
-    eventually(lambda: offered("replica", "web.", options), ["web.3", "web.node-1"])
+    eventually(lambda: complete_names("replica", "w", options), ["web"])
+    eventually(lambda: complete_names("replica", "web.", options), ["web.3", "web.node-1"])
 
 
 def test_the_keyboard_is_left_alone_without_a_terminal(server: Running, front: FrontDouble) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from skep.api.listeners.unix_sockets import caller_uid
 from skep.cli import ssh_client
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.cli.find_server import find_client
 from skep.installation.folder import Folder
 from skep.system.server_socket import SUDO_NAME
@@ -75,7 +75,7 @@ def test_a_damaged_folder_leads_to_no_other_server(folder: Folder) -> None:
     folder.machines_path.write_text("ID: [")
     result = run_skep("status")
     assert (result.code, "machines.yaml:" in result.err, "--server" in result.err) == (1, True, True)
-    assert offered("workload", "", {}) == []
+    assert complete_names("workload", "", {}) == []
 
 
 @pytest.mark.parametrize("line", ["down", "backup f", "restore f", "config check"])
@@ -90,7 +90,7 @@ def test_local_commands_stay_local_and_say_so(
 def test_completion_passes_a_silent_manager(host: SshHost, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh_client, "QUIET_LOGIN_S", DEADLINE_S)
     host.configure(SILENT_FIRST)
-    assert offered("workload", "w", {}) == ["web"]
+    assert complete_names("workload", "w", {}) == ["web"]
 
 
 @pytest.mark.slow

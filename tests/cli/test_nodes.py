@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key
 from skep.model.views import ClusterView, DrainEffectView, MemberView, NodeListView
@@ -106,7 +106,7 @@ def test_cluster_commands_work_with_a_server_that_lists_no_nodes(
 
 
 def test_node_names_are_completed(server: Running) -> None:
-    assert offered("node", "w", {"socket": str(server.path)}) == ["worker-1"]
+    assert complete_names("node", "w", {"socket": str(server.path)}) == ["worker-1"]
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.sets import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
 from skep.model.transfers import TransferState
@@ -120,7 +120,7 @@ def test_backups_lists_sets_and_proofs(shell: Shell, front: FrontDouble, server:
     known = StackBackupsView("shop", "managers", sets, (FAILED, DRILLED, BACKED_UP), DRILLED, policy="a policy")
     front.stack_transfers.known = known
     check_golden("stack-backups", shell.skep("stack", "backups", "shop").out)
-    assert offered("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
+    assert complete_names("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
 
     front.stack_transfers.known = replace(known, errors=("cannot read it",))
     result = shell.skep("stack", "backups", "shop", "-o", "json")

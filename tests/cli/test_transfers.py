@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.cli.values import restore_point
 from skep.model.errors import NotReadyError
 from skep.model.transfers import (
@@ -252,5 +252,8 @@ def test_rm_deletes_an_old_copy_after_a_confirmation(shell: Shell, front: FrontD
 def test_snapshots_and_repositories_are_completed_without_a_job(server: Running, front: FrontDouble) -> None:
     front.transfers.known, front.volumes.listed = HISTORY, VolumeListView((DATA, replace(DATA, repository="offsite")))
     values = {"socket": str(server.path), "name": "shop_data"}
-    assert (offered("snapshot", "4", values), offered("repository", "", values)) == (["4bba301e"], ["offsite"])
+    assert (complete_names("snapshot", "4", values), complete_names("repository", "", values)) == (
+        ["4bba301e"],
+        ["offsite"],
+    )
     assert front.transfers.read_only_the_store == [True]

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.model.spec import Key
 from skep.model.views import MemberView
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeView
@@ -38,7 +38,7 @@ def test_ls_tells_the_volumes_of_several_swarms_apart(shell: Shell, front: Front
 
 def test_volume_names_are_completed(server: Running, front: FrontDouble) -> None:
     front.volumes.listed = VolumeListView((DATA,))
-    assert offered("volume", "sh", {"socket": str(server.path)}) == ["shop_data"]
+    assert complete_names("volume", "sh", {"socket": str(server.path)}) == ["shop_data"]
 
 
 def test_describe_shows_the_volumes_and_free_says_what_becomes_of_them(shell: Shell, front: FrontDouble) -> None:

@@ -16,7 +16,7 @@ from skep.cli.client import Client
 from skep.cli.commands.wait import wait
 from skep.cli.errors import CommandError, NoServerError
 from skep.cli.values import duration
-from skep.cli.wait import Goal, judge, rival, wait_for
+from skep.cli.wait import Goal, describe_superseding, judge, wait_for
 from skep.model.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
@@ -478,7 +478,7 @@ RIVALS: list[tuple[str, list[dict[str, object]], dict[str, bool], str]] = [
 def test_a_rival_is_the_change_that_is_in_force(
     history: list[dict[str, object]], asked: dict[str, bool], told: str
 ) -> None:
-    found = rival(history, 4, **asked)
+    found = describe_superseding(history, 4, **asked)
     assert (told in found, bool(found)) == (True, bool(told))
 
 

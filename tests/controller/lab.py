@@ -11,7 +11,7 @@ from skep.controller.loop.backend import Resolved
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
-from skep.controller.workloads.ownership import Lives, OwnerProbes
+from skep.controller.workloads.ownership import OwnerProbes, OwnUids
 from skep.model.engine import Container, EngineInfo, Image, StaticCluster
 from skep.model.lookups import LookupFailure
 from skep.model.plan import ActionKind, Reason
@@ -58,7 +58,7 @@ class Lab:
         self.adoptions = Adoptions(self.store, None)
         self.level = self.new_level()
 
-    def ask(self, lives: Lives) -> None:
+    def ask(self, lives: OwnUids) -> None:
         """From now on containers of other lives are taken over where nobody keeps them. `lives`: those kept here."""
         self.adoptions = Adoptions(self.store, None, OwnerProbes(self.clock, "skep", lives))
         self.level = self.new_level()

@@ -281,12 +281,12 @@ async def test_a_silent_registry_is_not_asked_again_about_local_images(
             await say(writer, json.dumps(HELD | {"RepoDigests": digests}).encode())
         elif error:
             answered.append(head)
-            await asyncio.sleep(2 * lookups.BUILT_PATIENCE_S)
+            await asyncio.sleep(2 * lookups.BUILT_TIMEOUT_S)
             await say(writer, json.dumps({"message": error}).encode(), "500 Internal Server Error")
         else:
             await over.wait()
 
-    monkeypatch.setattr(lookups, "BUILT_PATIENCE_S", 0.01)
+    monkeypatch.setattr(lookups, "BUILT_TIMEOUT_S", 0.01)
     async with serving(tmp_path / "s", answer) as endpoint:
         engine = DockerEngine(endpoint)
         with pytest.raises(RegistryError):

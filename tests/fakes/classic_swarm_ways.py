@@ -74,7 +74,7 @@ class _Direct(Connection):
         except TimeoutError as error:
             raise UnavailableError(f"could not {request.what}: no response in time") from error
         if answer.status >= 400:
-            raise engine_error(answer.status, answer.body.decode(), request.what, self.endpoint, request.meaning)
+            raise engine_error(answer.status, answer.body.decode(), request.what, self.endpoint, request.classifier)
         return answer.body
 
     @asynccontextmanager

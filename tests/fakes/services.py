@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import LIVE, Service, Task, Volume
+from skep.model.engine import WANTED_STATES, Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -336,7 +336,7 @@ class Orchestrator:
             if task.live and (service.replicas is not None or task.template == service.template):
                 self._stop(service, task)
                 task.desired = "remove"
-            elif service.replicas is not None and task.desired in LIVE:  # it has ended, and awaits its restart
+            elif service.replicas is not None and task.desired in WANTED_STATES:  # it has ended, and awaits its restart
                 task.desired = "remove"
         leaving = {slot_of(service, task) for task in service.tasks if self._is_leaving(task)}
         if service.starts_first:

@@ -10,7 +10,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from skep.infrakit.plugin_server import PATIENCE, Application, Timeouts, answer_on, plugin_socket
+from skep.infrakit.plugin_server import DEFAULT_TIMEOUTS, Application, Timeouts, answer_on, plugin_socket
 from tests.server_thread import DEADLINE_S, ServerThread, is_listening
 
 NAME = "instance-double"
@@ -29,14 +29,14 @@ class Answer:
 
 
 class PluginServer(ServerThread):
-    def __init__(self, app: Application, folder: Path, patience: Timeouts = PATIENCE) -> None:
+    def __init__(self, app: Application, folder: Path, timeouts: Timeouts = DEFAULT_TIMEOUTS) -> None:
         super().__init__()
         self.path = folder / NAME
-        self._app, self._folder, self._patience = app, folder, patience
+        self._app, self._folder, self._timeouts = app, folder, timeouts
 
     async def serve(self, stop: asyncio.Event) -> None:
         with plugin_socket(NAME, self._folder) as listener:
-            await answer_on(listener, self._app, stop, self._patience)
+            await answer_on(listener, self._app, stop, self._timeouts)
 
     def listens(self) -> bool:
         return is_listening(self.path)
@@ -88,6 +88,6 @@ def answer_of(connection: socket.socket) -> Answer:
 
 
 def plugin_running(
-    app: Application, folder: Path, patience: Timeouts = PATIENCE
+    app: Application, folder: Path, timeouts: Timeouts = DEFAULT_TIMEOUTS
 ) -> AbstractContextManager[PluginServer]:
-    return PluginServer(app, folder, patience).running()
+    return PluginServer(app, folder, timeouts).running()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.infrakit.group_plugin import Committed, Live, commit_text
+from skep.infrakit.group_plugin import Committed, LiveMachine, commit_text
 from skep.model.spec import Allocation
 
 
@@ -14,12 +14,12 @@ def named(*ids: str, sha: str = "new") -> Committed:
     return Committed(Allocation(logical_ids=ids), sha)
 
 
-def live(current: int, outdated: int = 0) -> list[Live]:
-    return [Live(None, True)] * current + [Live(None, False)] * outdated
+def live(current: int, outdated: int = 0) -> list[LiveMachine]:
+    return [LiveMachine(None, True)] * current + [LiveMachine(None, False)] * outdated
 
 
-def pets(current: str, outdated: str = "") -> list[Live]:
-    return [*(Live(slot, True) for slot in current), *(Live(slot, False) for slot in outdated)]
+def pets(current: str, outdated: str = "") -> list[LiveMachine]:
+    return [*(LiveMachine(slot, True) for slot in current), *(LiveMachine(slot, False) for slot in outdated)]
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def pets(current: str, outdated: str = "") -> list[Live]:
         (named("a", "b"), named("a", "b"), pets("ab"), "Performing a rolling update on 2 instances"),
     ],
 )
-def test_infrakits_own_cases(before: Committed | None, after: Committed, there: list[Live], text: str) -> None:
+def test_infrakits_own_cases(before: Committed | None, after: Committed, there: list[LiveMachine], text: str) -> None:
     assert commit_text(before, after, there) == text
 
 
@@ -93,7 +93,7 @@ def test_infrakits_own_cases(before: Committed | None, after: Committed, there: 
     ],
 )
 def test_what_infrakit_can_not_do_is_told_in_its_words(
-    before: Committed | None, after: Committed, there: list[Live], text: str
+    before: Committed | None, after: Committed, there: list[LiveMachine], text: str
 ) -> None:
     """infrakit-compat.md 3.10: G4, G5, G11."""
     assert commit_text(before, after, there) == text

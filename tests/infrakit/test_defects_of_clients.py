@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from skep.infrakit.remote_plugins import PluginFolder, RemoteGroup
-from skep.infrakit.rpc_client import DEADLINES, Deadline
+from skep.infrakit.rpc_client import DEADLINES, MethodTimeout
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
@@ -154,7 +154,7 @@ async def _size(groups: RemoteGroup, name: str) -> int:
 
 async def test_g07_each_method_has_a_deadline_of_its_own(tmp_path: Path) -> None:
     """No InfraKit call ever ends by itself; one deadline for all ended those that only took long (#603, #858)."""
-    deadlines = DEADLINES | {"Instance.Validate": Deadline(0.1)}
+    deadlines = DEADLINES | {"Instance.Validate": MethodTimeout(0.1)}
     plugins = PluginFolder(tmp_path, deadlines=deadlines)
     go = asyncio.Event()
 

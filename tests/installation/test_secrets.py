@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from skep.cli.commands.secrets import VALUE_BYTES_MAX
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 from skep.installation.secrets import STORE_KEY, Secrets, key_path, previous_files
 from skep.model.errors import RefusedError
 from tests.cli.shell import PROGRAM, Result, exit_code, run_skep
@@ -117,7 +117,7 @@ def test_without_the_key_secrets_can_only_be_listed(secrets: Secrets, key: Path)
         assert (result.code, str(key) in result.err, "SKEP_AGE_KEY_FILE" in result.err) == (1, True, True)
     listed = json.loads(run_skep("secret", "ls", "-o", "json").out)
     assert listed == [{"name": "db", "previous": 0}, {"name": STORE_KEY, "previous": 0}]
-    assert offered("secret", "d", {}) == ["db"]
+    assert complete_names("secret", "d", {}) == ["db"]
 
 
 def test_variables_name_the_key_and_errors_never_show_it(secrets: Secrets, key: Path, tmp_path: Path) -> None:

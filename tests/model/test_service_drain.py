@@ -7,7 +7,14 @@ import pytest
 
 from skep.model.engine import Service
 from skep.model.json import Json
-from skep.model.service_drain import OWN_LABELS, is_settled, leaving, may_go_first, nodes_left, returned
+from skep.model.service_drain import (
+    OWN_LABELS,
+    excluded_nodes,
+    is_settled,
+    may_start_first,
+    with_nodes_allowed,
+    with_nodes_excluded,
+)
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 
 LABELS = {CONTROLLER_LABEL: "skep", WORKLOAD_LABEL: "web", "team": "blue"}
@@ -30,14 +37,14 @@ def test_the_labels_are_those_that_skep_gives() -> None:
 def test_a_service_that_may_be_on_a_node_again_is_as_before(nodes: tuple[str, ...]) -> None:
     live = SPEC
     for node in nodes:
-        live = leaving(live, [node])
-    assert nodes_left(live) == set(nodes)
+        live = with_nodes_excluded(live, [node])
+    assert excluded_nodes(live) == set(nodes)
     assert all(f"node.id!={node}" in str(live) for node in nodes)
-    assert leaving(live, nodes) == live
+    assert with_nodes_excluded(live, nodes) == live
     for node in nodes:
-        live = returned(live, [node])
+        live = with_nodes_allowed(live, [node])
     assert live == SPEC
-    assert returned(SPEC, nodes) == SPEC
+    assert with_nodes_allowed(SPEC, nodes) == SPEC
 
 
 @pytest.mark.parametrize(
@@ -55,9 +62,9 @@ def test_what_fails_on_its_way_stops_no_move(
     """And without a health check one replica starts at a time."""
     own = {**UPDATE, **update}
     spec = {**SPEC, "TaskTemplate": {"ContainerSpec": {"Image": "web:1", **check}}, "UpdateConfig": own}
-    live = leaving(spec, ["n1"])
+    live = with_nodes_excluded(spec, ["n1"])
     assert live["UpdateConfig"] == {**own, **moved, "FailureAction": "continue"}
-    assert returned(live, ["n1"])["UpdateConfig"] == own
+    assert with_nodes_allowed(live, ["n1"])["UpdateConfig"] == own
 
 
 def holding(replicas: int, **mount: Json) -> Mapping[str, Json]:
@@ -96,7 +103,7 @@ VOLUME: dict[str, Json] = {"Type": "volume", "Source": "data", "Target": "/data"
     ],
 )
 def test_successors_start_first_where_nothing_is_held_by_one_alone(service: Service, may: bool) -> None:
-    assert may_go_first(service) is may
+    assert may_start_first(service) is may
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import weakref
 
 from skep.controller.repository.specs import Author, SpecCatalog
 from skep.model.spec import Key, Kind
-from skep.model.text_cache import RECENT_BYTES, keep, recent, while_kept
+from skep.model.text_cache import RECENT_BYTES, cache_recent, cache_while_kept, keep
 from skep.store.documents import spec_of
 from skep.store.memory import MemoryStore
 
@@ -17,14 +17,14 @@ class Result:
 
 
 def test_recent_results_are_limited_by_the_size_of_their_texts() -> None:
-    read = recent(Result)
+    read = cache_recent(Result)
     assert read(b"small") is read(b"small")
     results = [weakref.ref(read(bytes([number]) * (RECENT_BYTES // 4))) for number in range(20)]
     assert 0 < sum(result() is not None for result in results) < 4
 
 
 def test_a_kept_result_outlives_any_number_of_others_and_ends_with_its_keeper() -> None:
-    read, keeper = while_kept(Result), keep(b"kept")
+    read, keeper = cache_while_kept(Result), keep(b"kept")
     result = weakref.ref(read(b"kept"))
     read(b"x" * RECENT_BYTES)
     assert read(b"kept") is result()

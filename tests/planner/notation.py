@@ -36,9 +36,9 @@ from skep.model.state import (
     Member,
     Observed,
     Phase,
+    RecentFailures,
     Role,
     RolloutProgress,
-    Setbacks,
 )
 
 NEW, OLD = "new", "old"
@@ -102,7 +102,9 @@ def ledger(text: str, applied: str = "") -> Ledger:
     lines = [line.split() for line in text.split(",") if line.strip()]
     failures = tuple(_failure(words[1:]) for words in lines if words[0] == "failed")
     entries = tuple(_entry(words) for words in lines if words[0] not in ("failed", "streak", "progress", "setbacks"))
-    setbacks = tuple(Setbacks(words[1], tuple(map(float, words[2:]))) for words in lines if words[0] == "setbacks")
+    setbacks = tuple(
+        RecentFailures(words[1], tuple(map(float, words[2:]))) for words in lines if words[0] == "setbacks"
+    )
     progress = next((_progress(words[1:]) for words in lines if words[0] == "progress"), None)
     streak = next((int(words[1]) for words in lines if words[0] == "streak"), 0)
     return Ledger(entries, failures, applied, streak, progress=progress, setbacks=setbacks)

@@ -8,7 +8,7 @@ from skep.model.plan import NoteKind
 from skep.model.state import Desired, Health, Ledger, Member, Observed
 from skep.planner.explain.conditions import conditions, is_converged
 from skep.planner.invariants import check_plan
-from skep.planner.members import record_completions, remaining
+from skep.planner.members import record_completions, without_completed_slots
 from skep.planner.planner import plan
 from skep.planner.restarts import count_exits
 from tests.planner.notation import ledger, numbered, observed
@@ -24,7 +24,7 @@ def completed(seen: Observed, *ids: str) -> Observed:
 
 
 def left(seen: Observed, books: Ledger, desired: Desired = JOB) -> Desired:
-    return remaining(desired, seen, record_completions(desired, seen, books))
+    return without_completed_slots(desired, seen, record_completions(desired, seen, books))
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.planner.members import Census, is_current, keep_order, removal_order, take
+from skep.planner.members import Census, is_current, keep_order, removal_order, take_census
 from tests.planner.notation import cattle, ledger, member, observed, pets
 
 
 def census(members: str, under_way: str = "") -> Census:
-    return take(cattle(3), observed(members), ledger(under_way))
+    return take_census(cattle(3), observed(members), ledger(under_way))
 
 
 def ids(members: object) -> str:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.state import ActionFailure, Desired, Health, Ledger, Life, Member, Observed
-from skep.planner.members import first_to_go, keep_order, take
+from skep.planner.members import first_to_go, keep_order, take_census
 
 EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "300"))
 SOURCES, SLOTS = ("a", "b", "c"), ("1", "2", "3", "4", "5", "6")
@@ -90,7 +90,7 @@ def order(members: Sequence[Member], restarts: dict[str, int]) -> list[str]:
     ended = tuple(
         ActionFailure(slot, ActionKind.START, count, 0.0, "", "x") for slot, count in restarts.items() if count
     )
-    census = take(DESIRED, Observed(tuple(members)), Ledger((), ended))
+    census = take_census(DESIRED, Observed(tuple(members)), Ledger((), ended))
     return [m.id for m in first_to_go(census, census.staying)]
 
 

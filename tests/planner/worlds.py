@@ -18,8 +18,8 @@ from skep.model.state import (
     Limits,
     Member,
     Observed,
+    RecentFailures,
     Role,
-    Setbacks,
 )
 
 NOW_S = 1_000.0
@@ -220,11 +220,11 @@ def _coming(request: str, slot: str | None, source: str, desired: Desired) -> En
 
 
 @st.composite
-def _setbacks(draw: st.DrawFn) -> tuple[Setbacks, ...]:
+def _setbacks(draw: st.DrawFn) -> tuple[RecentFailures, ...]:
     """Those of five are in the way, or not any more (W34)."""
     bad = draw(st.sampled_from([(), (), SOURCES[:1], SOURCES[1:], SOURCES]))
     times = st.sampled_from([(NOW_S - 1,), (NOW_S - 1,) * 5, (NOW_S - 300, *(NOW_S - 1,) * 4)])
-    return tuple(Setbacks(source, draw(times)) for source in bad)
+    return tuple(RecentFailures(source, draw(times)) for source in bad)
 
 
 @st.composite

@@ -234,7 +234,7 @@ def test_dead_managers_are_strays_before_they_are_called_down(
     instances: list[InstanceDescription], nodes: list[Node], strays: list[str]
 ) -> None:
     """N6: they count for the majority as long as they are in the raft."""
-    found = strays_of("workers", instances, nodes, founder=True, stillborn={"n4"})
+    found = strays_of("workers", instances, nodes, founder=True, never_reported={"n4"})
     assert [f"{stray.id} {stray.logical_id}" for stray in found] == strays
 
 
@@ -246,7 +246,7 @@ def test_a_node_is_waited_for_from_the_first_look_on_whatever_clocks_say() -> No
 
 
 def test_nodes_without_a_name_are_left_to_the_managers_of_their_swarm() -> None:
-    assert list(strays_of("workers", [], [NAMELESS, WORKER], stillborn={"n4"})) == []
+    assert list(strays_of("workers", [], [NAMELESS, WORKER], never_reported={"n4"})) == []
 
 
 def test_over_the_wire_null_is_nothing_wherever_it_is() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.server.daemon import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, collect_while_busy
+from skep.server.daemon import IDLE_STEP_S, STEP_S, UNFREEZE_EVERY_S, Freezer, collect_while_busy
 
 
 class Loop:
@@ -55,7 +55,7 @@ def test_what_only_the_collector_can_free_is_found_within_an_hour(clock: Clock) 
     del loop
     gc.collect()
     assert seen() is not None
-    clock.now_s = WHOLE_EVERY_S
+    clock.now_s = UNFREEZE_EVERY_S
     gc.collect()
     gc.collect()
     assert seen() is None

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from skep.controller.control_plane import ControlPlane
-from skep.model.engine import LIVE
+from skep.model.engine import WANTED_STATES
 from skep.model.spec import StackSpec
 from skep.model.stack_objects import ObjectKind
 from skep.model.views import ApplyOptions, Caller, PlanView, StackPlanView
@@ -67,7 +67,7 @@ class Project:
         return set(self.swarm.objects.ids(kind))
 
     def tasks(self) -> set[str]:
-        return {task.id for task in self.swarm.services.tasks() if task.desired_state in LIVE}
+        return {task.id for task in self.swarm.services.tasks() if task.desired_state in WANTED_STATES}
 
     def mounted(self, service: str, kind: str) -> tuple[str, str, bytes]:
         """The name, target and content of a service's only Config or Secret."""

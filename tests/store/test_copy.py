@@ -117,8 +117,8 @@ class Fragile(MemoryStore):
             raise UnavailableError("interrupted")
 
 
-def end(name: str, store: Store) -> copy.End:
-    return copy.End(name, store, lambda: copy.documents_of(store))
+def end(name: str, store: Store) -> copy.NamedStore:
+    return copy.NamedStore(name, store, lambda: copy.documents_of(store))
 
 
 async def is_open(store: Store) -> bool:
@@ -173,7 +173,7 @@ async def test_a_target_that_differs_stays_closed() -> None:
         return await copy.documents_of(target) | {"secret/key": b""}
 
     with pytest.raises(UnavailableError, match="secret/key in b differs"):
-        await copy.move(end("a", source), copy.End("b", target, damaged), lambda paths: {})
+        await copy.move(end("a", source), copy.NamedStore("b", target, damaged), lambda paths: {})
     assert (await is_open(source), await is_open(target)) == (True, False)
     with pytest.raises(RefusedError, match="unfinished copy of a"):
         await copy.move(end("b", target), end("c", MemoryStore()), lambda paths: {}, force=True)

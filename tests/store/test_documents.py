@@ -8,7 +8,16 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.plan import ActionKind
 from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.model.state import ActionFailure, ClusterManager, ClusterState, Event, Ledger, Record, Revision, Setbacks
+from skep.model.state import (
+    ActionFailure,
+    ClusterManager,
+    ClusterState,
+    Event,
+    Ledger,
+    RecentFailures,
+    Record,
+    Revision,
+)
 from skep.planner.placement import SOURCES_MAX
 from skep.planner.restarts import COUNTS_MAX
 from skep.specs.canonical import to_json
@@ -43,7 +52,7 @@ def test_a_document_comes_back_as_it_was(document: SpecDocument | ClusterState |
 def test_a_record_comes_back_as_it_was() -> None:
     ended = ActionFailure("2", ActionKind.START, 3, 40.0, "exited with code 137", counted="c0ffee")
     books = replace(ledger(creation("r1", "a", source="box"), failures=(failure(), ended)), applied="f1", streak=7)
-    books = replace(books, setbacks=(Setbacks("box", (3.0, 9.5)),))
+    books = replace(books, setbacks=(RecentFailures("box", (3.0, 9.5)),))
     record = Record(WORKERS, 3, (), books, "i@sha256:1", "i", "engine")
     assert decode_record(encode_record(record, 10.0, 1000.0), 10.0, 1000.0, 300.0) == record
 
@@ -53,9 +62,9 @@ def test_a_record_comes_back_as_it_was() -> None:
 )
 def test_w34_when_members_failed_survives_the_end_of_skep(away_s: float, at_s: tuple[float, float]) -> None:
     """Whatever the wall clock did meanwhile, none fails in the future."""
-    record = Record(WEB, ledger=replace(ledger(), setbacks=(Setbacks("box", (4.0, 10.5)),)))
+    record = Record(WEB, ledger=replace(ledger(), setbacks=(RecentFailures("box", (4.0, 10.5)),)))
     again = decode_record(encode_record(record, 20.0, 5000.0), 7.0, 5000.0 + away_s, 300.0)
-    assert again.ledger.setbacks == (Setbacks("box", at_s),)
+    assert again.ledger.setbacks == (RecentFailures("box", at_s),)
 
 
 def test_the_largest_record_of_a_workload_fits() -> None:
@@ -65,7 +74,7 @@ def test_the_largest_record_of_a_workload_fits() -> None:
         for n in range(COUNTS_MAX)
     )
     entries = tuple(creation(f"{n:016x}", str(n), f"{n:064x}", source="10.20.0.10:2376") for n in range(100))
-    setbacks = tuple(Setbacks(f"10.20.10.{n}:2376", (1234567.123456,) * 5) for n in range(SOURCES_MAX))
+    setbacks = tuple(RecentFailures(f"10.20.10.{n}:2376", (1234567.123456,) * 5) for n in range(SOURCES_MAX))
     books = replace(ledger(*entries, failures=ends), streak=7, setbacks=setbacks)
     assert len(encode_record(Record(WEB, 3, (), books, "i@sha256:1", "i", "engine"), 10.0, 1000.0)) < RECORD_BYTES_MAX
 

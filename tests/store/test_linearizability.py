@@ -78,12 +78,12 @@ class ReadsItsCopy(ReplicatedStore):
 
 
 class AssumesSuccess(ReplicatedStore):
-    async def _settle(self, *_: object) -> bool:
+    async def _resolve_unknown_outcome(self, *_: object) -> bool:
         return True
 
 
 class WritesAgain(ReplicatedStore):
-    async def _settle(self, *_: object) -> bool:
+    async def _resolve_unknown_outcome(self, *_: object) -> bool:
         return False
 
 

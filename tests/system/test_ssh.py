@@ -283,7 +283,7 @@ async def test_a_denied_login_keeps_no_host_key_and_is_not_repeated_at_once(serv
     ssh = Ssh(server.stranger, keys=MachineKeys(store, bytes(32)))
     for _ in range(3):
         with pytest.raises(SshError, match="Init has not added skep's key yet"):
-            await ssh.run(target, "true", timeout_s=30, patience_s=30)
+            await ssh.run(target, "true", timeout_s=30, retry_wait_s=30)
     await ssh.close()
     assert list(await store.list("")) == []
     assert (server.folder / "log").read_text().count("authenticating user") <= 1

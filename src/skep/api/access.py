@@ -24,7 +24,7 @@ _SAME_ORIGIN_SITES = (b"none", b"same-origin")
 """The allowed values of Sec-Fetch-Site: the user typed the address, or the page came from this server."""
 
 
-def foreign_page(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https") -> str:
+def cross_site_error(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https") -> str:
     """An error message for a cross-site request, otherwise an empty string. Such a request would use the browser's
     client certificate. Header names must be lower case."""
     sent = dict(headers)

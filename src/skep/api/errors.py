@@ -13,7 +13,7 @@ from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.error_body import Problem, problem_response
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.model.errors import (
     ConflictError,
     DeniedError,
@@ -196,7 +196,7 @@ def problems(*statuses: int) -> Responses:
 
 def problem_schemas() -> dict[str, Any]:
     """The OpenAPI schemas that `problems` refers to, by name."""
-    schema = answer(Problem).model_json_schema(ref_template=_SCHEMAS + "{model}", mode="serialization")
+    schema = response_schema(Problem).model_json_schema(ref_template=_SCHEMAS + "{model}", mode="serialization")
     return {**schema.pop("$defs"), "Problem": schema}
 
 

@@ -5,9 +5,9 @@ import json
 from collections.abc import Callable, Iterable, Sequence
 from itertools import compress
 
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.model.spec import Kind
-from skep.model.views import KeyView, Listed
+from skep.model.views import KeyView, ListedViews
 
 SERIALISED_AT_ONCE = 50
 """Views that are serialised before yielding to the event loop: a few milliseconds of work."""
@@ -15,7 +15,7 @@ SERIALISED_AT_ONCE = 50
 _AGE = b',"observedAgeSeconds":'
 
 
-class Texts:
+class ViewTextCache:
     """Caches the result of `make` per view. Each call evicts the views that it did not include."""
 
     def __init__(self, make: Callable[[KeyView], bytes]) -> None:
@@ -44,9 +44,9 @@ class Listing:
     """The lists of groups or workloads, for the routes that show all of them."""
 
     def __init__(self) -> None:
-        self._workloads = Texts(_unclosed_json)
+        self._workloads = ViewTextCache(_unclosed_json)
 
-    async def parts(self, kind: Kind, listed: Listed) -> list[bytes]:
+    async def parts(self, kind: Kind, listed: ListedViews) -> list[bytes]:
         """A JSON array in pieces, for the caller to join once: 10,000 workloads take 3 MB. Only workloads are cached,
         because groups are few and their views always change."""
         is_cached = kind is Kind.WORKLOAD
@@ -59,15 +59,15 @@ class Listing:
         return parts
 
 
-def only(kind: Kind, listed: Listed) -> Listed:
+def only(kind: Kind, listed: ListedViews) -> ListedViews:
     """Filter a list by kind."""
     chosen = [view.kind == kind for view in listed.views]
-    return Listed(list(compress(listed.views, chosen)), list(compress(listed.ages_s, chosen)))
+    return ListedViews(list(compress(listed.views, chosen)), list(compress(listed.ages_s, chosen)))
 
 
 def _unclosed_json(view: KeyView) -> bytes:
     """An unfinished JSON object. The caller appends the age of the observation and the closing brace."""
-    shown = answer(KeyView).model_validate(view).model_dump_json(by_alias=True, exclude={"observed_age_s"})
+    shown = response_schema(KeyView).model_validate(view).model_dump_json(by_alias=True, exclude={"observed_age_s"})
     return shown.encode().removesuffix(b"}") + _AGE
 
 

@@ -36,16 +36,16 @@ class _ResponseBody(Body):
 
 
 @lru_cache(maxsize=64)
-def answer(view: type) -> type[BaseModel]:
+def response_schema(view: type) -> type[BaseModel]:
     """The response schema for a dataclass. All fields are required."""
     hints = get_type_hints(view)
     definitions: dict[str, Any] = {field.name: (_body_type(hints[field.name]), ...) for field in fields(view)}
     return create_model(view.__name__, __base__=_ResponseBody, __doc__=view.__doc__, **definitions)
 
 
-def answers(view: type) -> GenericAlias:
+def list_schema(view: type) -> GenericAlias:
     """The response schema for a list of dataclasses."""
-    return GenericAlias(list, (answer(view),))
+    return GenericAlias(list, (response_schema(view),))
 
 
 def _body_type(hint: Any) -> Any:
@@ -54,7 +54,7 @@ def _body_type(hint: Any) -> Any:
         return _body_type(get_args(hint)[0]) | None
     if get_origin(hint) is tuple:
         return GenericAlias(tuple, (_body_type(get_args(hint)[0]), ...))
-    return answer(hint) if isinstance(hint, type) and is_dataclass(hint) else hint
+    return response_schema(hint) if isinstance(hint, type) and is_dataclass(hint) else hint
 
 
 ENCODED_AT_ONCE = 250
@@ -89,7 +89,9 @@ def _optional_parts(view: type) -> list[tuple[str, type[BaseModel]]]:
     """The JSON name and schema of each field that holds another dataclass or None."""
     hints = {name: get_args(hint)[0] for name, hint in get_type_hints(view).items() if isinstance(hint, UnionType)}
     return [
-        (json_name(name), answer(hint)) for name, hint in hints.items() if is_dataclass(hint) and isinstance(hint, type)
+        (json_name(name), response_schema(hint))
+        for name, hint in hints.items()
+        if is_dataclass(hint) and isinstance(hint, type)
     ]
 
 

@@ -51,7 +51,7 @@ _PURPOSES: Final = {Use.SERVER: ExtendedKeyUsageOID.SERVER_AUTH, Use.CLIENT: Ext
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class CertificateRequest:
     """A certificate request: subject, purposes, and alternative names (`places`)."""
 
     subject: x509.Name
@@ -92,7 +92,7 @@ class Pair:
         return pkcs12.serialize_key_and_certificates(name.encode(), self.key, self.cert, None, encryption)
 
 
-def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[str, ...] = ()) -> Wanted:
+def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[str, ...] = ()) -> CertificateRequest:
     """Builds a request. A server certificate is also valid for `name`, if that is a host name or address.
 
     Raises InvalidError for an invalid name or address, or a server without an address.
@@ -113,7 +113,7 @@ def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[st
         faults.append(Fault(f"{name!r} is not a host name: give the server's name or address with --address"))
     if faults:
         raise InvalidError(faults)
-    return Wanted(x509.Name(parts), uses, tuple(place for place in places.values() if place is not None))
+    return CertificateRequest(x509.Name(parts), uses, tuple(place for place in places.values() if place is not None))
 
 
 def name_fault(name: str) -> Fault:
@@ -153,7 +153,7 @@ def make_ca(now_s: float, days: int = CA_DAYS) -> Pair:
     return Pair(cert, key)
 
 
-def sign(ca: Pair, wanted: Wanted, now_s: float, days: int = LEAF_DAYS) -> Pair:
+def sign(ca: Pair, wanted: CertificateRequest, now_s: float, days: int = LEAF_DAYS) -> Pair:
     """Creates a key and its certificate. Raises RefusedError unless the CA is valid for the whole period."""
     _check_span(ca.cert, now_s, days)
     key = ec.generate_private_key(ec.SECP256R1())
@@ -242,17 +242,17 @@ def _extension(cert: x509.Certificate, kind: type[Found]) -> Found | None:
         return None
 
 
-def renewal_request(cert: x509.Certificate) -> Wanted:
+def renewal_request(cert: x509.Certificate) -> CertificateRequest:
     """The request that renews a certificate. Raises InvalidError if it is for neither servers nor clients."""
     purposes = _extension(cert, x509.ExtendedKeyUsage)
     uses = tuple(use for use, purpose in _PURPOSES.items() if purposes is not None and purpose in purposes)
     if not uses:
         raise InvalidError([Fault("the certificate is neither for servers nor for clients")])
     found = _extension(cert, x509.SubjectAlternativeName)
-    return Wanted(cert.subject, uses, tuple(found) if found is not None else ())
+    return CertificateRequest(cert.subject, uses, tuple(found) if found is not None else ())
 
 
-def role_of(wanted: Wanted) -> str:
+def role_of(wanted: CertificateRequest) -> str:
     """A client's role; empty for servers. A certificate without a role, such as docker-machine's, is admin."""
     units = wanted.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
     texts = [str(unit.value).lower() for unit in units]  # as the API server reads them
@@ -260,7 +260,7 @@ def role_of(wanted: Wanted) -> str:
     return ",".join(roles) or ("admin" if Use.CLIENT in wanted.uses else "")
 
 
-def places_of(wanted: Wanted) -> tuple[str, ...]:
+def alternative_names(wanted: CertificateRequest) -> tuple[str, ...]:
     """The names and addresses as text."""
     return tuple(str(getattr(place, "value", place)) for place in wanted.places)
 
@@ -292,7 +292,7 @@ def read_key(pem: bytes) -> SigningKey:
     return key
 
 
-def belongs(cert: x509.Certificate, key: SigningKey) -> bool:
+def matches_key(cert: x509.Certificate, key: SigningKey) -> bool:
     """Whether the key matches the certificate."""
     form = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return cert.public_key().public_bytes(*form) == key.public_key().public_bytes(*form)

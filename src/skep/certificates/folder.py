@@ -22,19 +22,19 @@ from cryptography import x509
 from skep.certificates.ca import (
     DAY_S,
     NAME_MAX,
+    CertificateRequest,
     Pair,
     SigningKey,
     Use,
-    Wanted,
-    belongs,
+    alternative_names,
     ca_fault,
     day,
     days_of,
     is_for,
     is_signed_by,
     make_ca,
+    matches_key,
     name_fault,
-    places_of,
     read_certs,
     read_key,
     renewal_request,
@@ -205,7 +205,7 @@ _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@a-zA-Z0-9]*[a-zA-Z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListedCertificate:
     """One certificate in a listing.
 
     `path` is the CA's file or the certificate's directory. `use` is `ca`, `server`, `client` or `server,client`.
@@ -239,7 +239,7 @@ class CertificateFolder:
     def __init__(self, path: Path) -> None:
         self.path = path
 
-    def make_ca(self, now_s: float, days: int, *, force: bool = False) -> Listed:
+    def make_ca(self, now_s: float, days: int, *, force: bool = False) -> ListedCertificate:
         """Creates the CA. Raises RefusedError if one exists and `force` is not set."""
         there = [str(self.path / name) for name in (CA, CA_KEY) if os.path.lexists(self.path / name)]
         if there and not force:
@@ -251,7 +251,9 @@ class CertificateFolder:
         replace_files(self.path, _files({CA_KEY: pair.key_pem, CA: pair.cert_pem}))
         return self._listed_ca(now_s)
 
-    def make(self, name: str, wanted: Wanted, now_s: float, days: int, *, force: bool = False) -> Listed:
+    def make(
+        self, name: str, wanted: CertificateRequest, now_s: float, days: int, *, force: bool = False
+    ) -> ListedCertificate:
         """Creates a certificate in DIR/NAME. Raises RefusedError if it exists and `force` is not set."""
         _check_name(name)
         folder = self.path / name
@@ -268,7 +270,7 @@ class CertificateFolder:
             raise taken
         return self._listed(name, now_s, self._trusted())
 
-    def renew(self, names: Sequence[str], now_s: float, days: int = 0) -> list[Listed]:
+    def renew(self, names: Sequence[str], now_s: float, days: int = 0) -> list[ListedCertificate]:
         """Issues new keys and certificates with the same names and roles. Empty `names` means all.
 
         `days` 0 keeps each validity period. If any certificate cannot be renewed, nothing changes.
@@ -321,7 +323,7 @@ class CertificateFolder:
             raise file_fault(self.path, f"can't be listed: {error.strerror}") from error
         return sorted(name for name in folders if os.path.lexists(self.path / name / CERT))
 
-    def listed(self, now_s: float) -> list[Listed]:
+    def listed(self, now_s: float) -> list[ListedCertificate]:
         """Lists the CA, then the certificates by name."""
         has_ca = any(os.path.lexists(self.path / name) for name in (CA, CA_KEY))
         trusted = self._trusted()
@@ -343,7 +345,7 @@ class CertificateFolder:
         """The certificate of ca-key.pem, which may not be the first one of ca.pem."""
         certs = certs_in(self.path / CA)
         key = key_in(self.path / CA_KEY)
-        own = [cert for cert in certs if belongs(cert, key)]
+        own = [cert for cert in certs if matches_key(cert, key)]
         if not own:
             raise file_fault(self.path / CA_KEY, f"is not the key of {self.path / CA}")
         return own[0]
@@ -355,7 +357,7 @@ class CertificateFolder:
         except InvalidError:
             return []
 
-    def _existing(self, name: str) -> tuple[x509.Certificate, Wanted]:
+    def _existing(self, name: str) -> tuple[x509.Certificate, CertificateRequest]:
         """An existing certificate, and the request that renews it."""
         _check_name(name)
         path = self.path / name / CERT
@@ -368,27 +370,27 @@ class CertificateFolder:
         except InvalidError as error:
             raise InvalidError([replace(fault, file=str(path)) for fault in error.faults]) from error
 
-    def _listed_ca(self, now_s: float) -> Listed:
+    def _listed_ca(self, now_s: float) -> ListedCertificate:
         path = self.path / CA
-        listed = Listed("ca", str(path), "ca")
+        listed = ListedCertificate("ca", str(path), "ca")
         try:
             cert = self._ca()
         except InvalidError as error:
             return replace(listed, state="broken", fault=str(error))
         return _with_validity(listed, cert, now_s, ca_fault(cert))
 
-    def _listed(self, name: str, now_s: float, trusted: Sequence[x509.Certificate]) -> Listed:
+    def _listed(self, name: str, now_s: float, trusted: Sequence[x509.Certificate]) -> ListedCertificate:
         folder = self.path / name
-        listed = Listed(name, str(folder))
+        listed = ListedCertificate(name, str(folder))
         try:
             cert, wanted = self._existing(name)
             listed = replace(
                 listed,
                 use=",".join(use.value for use in wanted.uses),
                 role=role_of(wanted),
-                places=places_of(wanted),
+                places=alternative_names(wanted),
             )
-            key_matches = belongs(cert, key_in(folder / KEY))
+            key_matches = matches_key(cert, key_in(folder / KEY))
         except SkepError as error:
             return replace(listed, state="broken", fault=str(error))
         fault = "" if key_matches else f"{folder / KEY} does not match the certificate: renew it"
@@ -415,7 +417,7 @@ def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
     return {name: (data, MODES[name]) for name, data in contents.items()}
 
 
-def _with_validity(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
+def _with_validity(listed: ListedCertificate, cert: x509.Certificate, now_s: float, fault: str) -> ListedCertificate:
     """Adds the certificate's serial number, dates and state to its row. A `fault` makes it `broken`."""
     begins_s = cert.not_valid_before_utc.timestamp()
     ends_s = cert.not_valid_after_utc.timestamp()

@@ -73,7 +73,7 @@ class Client:
 
     `on_stale` gets a description of each stale response. By default it warns once.
     `stale_cause`: why the last such response was stale.
-    `tells_waits`: the next slow response is announced on stderr.
+    `announces_waits`: the next slow response is announced on stderr.
     `installation`: its name, if the working directory has chosen the servers.
     `source` changes when the responses begin to come from another leader, or from none.
     """
@@ -88,7 +88,7 @@ class Client:
         self.path = path
         self.on_stale: Callable[[str], None] = self._warn
         self.stale_cause = NO_LEADER
-        self.tells_waits = True
+        self.announces_waits = True
         self.source: object = None
         self._has_warned = False
 
@@ -158,7 +158,7 @@ class Client:
         """Announce the wait for a response, if the block lasts for NOTICE_S."""
         notice = threading.Timer(NOTICE_S, self._tell_wait)
         notice.daemon = True
-        if self.tells_waits and not _takes_long(path):
+        if self.announces_waits and not _takes_long(path):
             notice.start()
         try:
             yield
@@ -166,7 +166,7 @@ class Client:
             notice.cancel()
 
     def _tell_wait(self) -> None:
-        self.tells_waits = False
+        self.announces_waits = False
         CommandError(f"still waiting for the server at {self.path}, which may be busy or waiting for a leader").show()
 
     def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:

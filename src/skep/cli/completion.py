@@ -20,7 +20,7 @@ REPLICAS_ASK_S = 2.0
 """Timeout for completing replicas. The server may take a second to refresh those of a workload."""
 
 
-def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
+def complete_names(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
         if kind == "secret":
@@ -78,5 +78,5 @@ def _replica_names(client: Client, begun: str) -> list[str]:
     return [name for name in names if re.fullmatch(r"[\w.-]+", name)]
 
 
-COMPLETES = "_SKEP_COMPLETE"
+COMPLETION_VARIABLE = "_SKEP_COMPLETE"
 """The variable with which a shell asks Click for completions."""

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from skep.model.errors import SkepError, leaves
+from skep.model.errors import SkepError, leaf_errors
 
 
 class CommandError(SkepError):
@@ -57,5 +57,5 @@ def unreachable(server: object, why: object) -> str:
 
 def texts_of(error: BaseException) -> list[str] | None:
     """The messages of a SkepError or a group of them, otherwise None."""
-    errors = leaves(error)
+    errors = leaf_errors(error)
     return [str(leaf) for leaf in errors] if all(isinstance(leaf, SkepError) for leaf in errors) else None

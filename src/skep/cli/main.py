@@ -12,13 +12,13 @@ import click
 
 from skep.cli import parser
 from skep.cli.command_table import CONNECTION
-from skep.cli.completion import COMPLETES
+from skep.cli.completion import COMPLETION_VARIABLE
 from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
 from skep.installation.marker import find_marker
-from skep.model.errors import SkepError, leaves
+from skep.model.errors import SkepError, leaf_errors
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -56,7 +56,7 @@ def _run(arguments: list[str]) -> int:
     except Exception as error:  # last resort
         if os.environ.get("SKEP_DEBUG"):
             raise
-        causes = "; ".join(f"{type(cause).__name__}: {cause}" for cause in leaves(error))
+        causes = "; ".join(f"{type(cause).__name__}: {cause}" for cause in leaf_errors(error))
         sys.stderr.write(f"skep: internal error: {causes}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
 
@@ -70,7 +70,7 @@ def _misplaced_server(context: click.Context) -> click.UsageError:
 
 def _parse_and_run(arguments: list[str]) -> int:
     try:
-        if COMPLETES in os.environ:
+        if COMPLETION_VARIABLE in os.environ:
             printing(lambda: parser.complete(arguments))
         command, values = printing(lambda: parser.read(arguments))
         return run(command, values)

@@ -101,7 +101,7 @@ class Table:
 
     def _widths(self, texts: Sequence[Sequence[str]], width: int | None) -> list[int]:
         """The width of each column. The widest prose column shrinks until the table fits `width`."""
-        widths = [max(cells(row[index]) for row in texts) for index in range(len(self.columns))]
+        widths = [max(display_width(row[index]) for row in texts) for index in range(len(self.columns))]
         prose = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
         while width is not None and prose:
             excess = sum(widths) + 2 * (len(widths) - 1) - width
@@ -122,7 +122,7 @@ def wrapped(text: str, width: int) -> list[str]:
     lines = []
     line = INDENT
     for word in text.split():
-        if line.strip() and cells(line) + 1 + cells(word) > width:
+        if line.strip() and display_width(line) + 1 + display_width(word) > width:
             lines.append(line)
             line = INDENT * 2
         line += f" {word}" if line.strip() else word
@@ -134,7 +134,7 @@ def _line(row: Sequence[str], widths: Sequence[int], state: int) -> str:
     shown = []
     for index, (text, width) in enumerate(zip(row, widths, strict=True)):
         fitted = cut(text, width)
-        padded = fitted if index == len(row) - 1 else fitted + " " * (width - cells(fitted))
+        padded = fitted if index == len(row) - 1 else fitted + " " * (width - display_width(fitted))
         shown.append(_coloured(text, padded) if index == state else padded)
     return "  ".join(shown).rstrip()
 
@@ -143,7 +143,7 @@ def _coloured(word: str, text: str) -> str:
     return f"\x1b[{COLOURS.get(word.split(' ', maxsplit=1)[0], YELLOW)}m{text}\x1b[0m"
 
 
-def cells(text: str) -> int:
+def display_width(text: str) -> int:
     """Display width in terminal columns."""
     if text.isascii():
         return len(text)
@@ -152,10 +152,10 @@ def cells(text: str) -> int:
 
 def cut(text: str, width: int) -> str:
     """Truncate to `width` columns, ending with an ellipsis."""
-    if cells(text) <= width:
+    if display_width(text) <= width:
         return text
     text = text[:width]
-    while cells(text) >= width:
+    while display_width(text) >= width:
         text = text[:-1]
     return f"{text}…"
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from skep.cli.completion import offered
+from skep.cli.completion import complete_names
 
 Convert = Callable[[str], Any]
 """Parses a value, or raises ValueError."""
@@ -118,4 +118,4 @@ def _offer(kind: str) -> Any:
     """Click's completion callback for this kind of names. None if `kind` is empty."""
     if kind == "file":
         return click.Path().shell_complete
-    return (lambda context, _, begun: offered(kind, begun, context.params)) if kind else None
+    return (lambda context, _, begun: complete_names(kind, begun, context.params)) if kind else None

@@ -34,10 +34,10 @@ def _help(setting: Setting) -> str:
 
 def settings_of(flags: Mapping[str, Flag]) -> Settings:
     """Load the Settings from the flags, the environment and the file."""
-    return load(given(flags), os.environ)
+    return load(given_flags(flags), os.environ)
 
 
-def given(flags: Mapping[str, Flag]) -> dict[str, Any]:
+def given_flags(flags: Mapping[str, Flag]) -> dict[str, Any]:
     """The flags that were passed."""
     return {name: value for name, value in flags.items() if value is not None and value != ()}
 

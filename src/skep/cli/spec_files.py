@@ -189,7 +189,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     return results
 
 
-def store(
+def apply_files(
     client: Client,
     body: dict[str, Any],
     dry_run: bool,

@@ -191,7 +191,7 @@ STALE_S = 3.0
 """Requests refresh observations older than a second. Beyond this age, an engine or plugin is not responding."""
 
 
-def known(count: int, view: View) -> str:
+def count_text(count: int, view: View) -> str:
     """A count of the object's members, or `?` if the server could not list them. The API reports 0 in that case."""
     unlisted = (hides_count(condition["message"]) for condition in view["conditions"])
     if view["kind"] == "stack":
@@ -204,7 +204,7 @@ def known(count: int, view: View) -> str:
 def _replicas(stack: View) -> str:
     running = sum(service["running"] for service in stack["members"])
     wanted = sum(service["wanted"] for service in stack["members"])
-    return f"{known(running, stack)}/{wanted}"
+    return f"{count_text(running, stack)}/{wanted}"
 
 
 def builds(view: View) -> str:
@@ -219,7 +219,7 @@ ROLE: Column = ("ROLE", lambda view: view["role"])
 IMAGE: Column = ("IMAGE", lambda view: view["image"])
 BUILD: Column = ("BUILD", builds)
 CLUSTER: Column = ("CLUSTER", lambda view: view["cluster"])
-READY: Column = ("READY", lambda view: f"{known(view['ready'], view)}/{view['desired']}")
+READY: Column = ("READY", lambda view: f"{count_text(view['ready'], view)}/{view['desired']}")
 REPLICAS: Column = ("REPLICAS", _replicas)
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
@@ -439,7 +439,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Image", view["image"]),
         ("Build", builds(view)),
         ("Stack", view.get("stack", "")),
-        ("Ready", f"{known(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),
+        ("Ready", f"{count_text(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),
         ("Generation", _generation(view)),
         ("Commit", view.get("commit", "")),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),

@@ -1,7 +1,7 @@
 """Serves `skep wait` and `--wait`: polls until objects are ready or deleted (semantics.md W50, W54).
 
 Read `wait_for` first. A `Goal` says what one object must reach. At each poll, `judge` compares it with the object's
-view, and gives a `Line` that is done, failed or neither. A goal also fails if another change supersedes it.
+view, and gives a `ProgressLine` that is done, failed or neither. A goal also fails if another change supersedes it.
 
 Progress goes to stderr: a live table on a terminal, otherwise one line per change.
 """
@@ -43,7 +43,7 @@ Revision = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class ProgressLine:
     """The progress of one object. `ready` is a count such as `2/3`, and `word` is its state."""
 
     key: str
@@ -61,7 +61,7 @@ class Line:
 class ProgressDisplay(Protocol):
     """A progress display."""
 
-    def show(self, lines: Sequence[Line]) -> None: ...
+    def show(self, lines: Sequence[ProgressLine]) -> None: ...
     def say(self, text: str) -> None:
         """Show a general message. Repeats are suppressed."""
 
@@ -73,7 +73,7 @@ class PlainProgress:
         self._began_s = time.monotonic()
         self._shown: dict[str, str] = {}
 
-    def show(self, lines: Sequence[Line]) -> None:
+    def show(self, lines: Sequence[ProgressLine]) -> None:
         self._shown.pop("", None)
         for line in lines:
             self._tell(line.key, f"{line.key} {line.text}")
@@ -94,7 +94,7 @@ class LiveProgress:
         self._began_s = time.monotonic()
         self._draw = draw
 
-    def show(self, lines: Sequence[Line]) -> None:
+    def show(self, lines: Sequence[ProgressLine]) -> None:
         rows = tuple((line.key, line.ready, line.word, line.detail) for line in lines)
         table = Table(("KEY", "READY", "STATE", "DETAIL"), rows)
         self._draw("\n".join([*table.lines(), f"{time.monotonic() - self._began_s:.0f} s"]))
@@ -131,7 +131,7 @@ class CompetingChanges:
         self._known: dict[str, tuple[int, str]] = {}
 
     def of(self, view: View, generation: int, *, count: bool, gone: bool) -> str:
-        """Call `rival` with the object's history. Empty while the server is unreachable."""
+        """Call `describe_superseding` with the object's history. Empty while the server is unreachable."""
         key = view["key"]
         newest = view["generation"]
         if newest <= generation:
@@ -141,11 +141,13 @@ class CompetingChanges:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
             except (ServerRefusalError, NoServerError, ConnectionLostError, StaleAnswerError):
                 return ""  # the next poll shows what is gone
-            self._known[key] = newest, rival(history, generation, count=count, gone=gone)
+            self._known[key] = newest, describe_superseding(history, generation, count=count, gone=gone)
         return self._known[key][1]
 
 
-def rival(history: Sequence[Revision], generation: int, *, count: bool = False, gone: bool = False) -> str:
+def describe_superseding(
+    history: Sequence[Revision], generation: int, *, count: bool = False, gone: bool = False
+) -> str:
     """Describe the revision that superseded `generation`, or return an empty string.
 
     history: newest first. count: the command only scaled. gone: the command deleted the object. An identical spec
@@ -254,11 +256,11 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
     began_s = time.monotonic()
     rivals = CompetingChanges(client)
     urls = UrlWait(client)
-    rows: list[Line] = []
+    rows: list[ProgressLine] = []
     prepared_s = began_s
     client.on_stale = reject_stale  # for the histories too
 
-    def read_progress() -> tuple[dict[str, View], list[Line]]:
+    def read_progress() -> tuple[dict[str, View], list[ProgressLine]]:
         views = _views(client)
         waited_s = time.monotonic() - began_s if timeout_s else math.inf
         lines = [
@@ -308,7 +310,7 @@ def _is_preparing(view: View | None) -> bool:
     return any(condition["reason"] == "Preparing" for condition in conditions)
 
 
-def _with_urls(line: Line, urls: UrlWait) -> Line:
+def _with_urls(line: ProgressLine, urls: UrlWait) -> ProgressLine:
     if line.key not in urls.pending:
         return line
     return replace(line, word="Waiting", detail=urls.progress(line.key), done=False)
@@ -351,7 +353,7 @@ def _advice(wanted: Sequence[Goal]) -> str:
     return f"The change is stored, and goes on as soon as a server is available. Run `{command}` for its result."
 
 
-def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
+def _timeout_hint(line: ProgressLine, views: Mapping[str, View]) -> str:
     """The advice after a stack's timeout: wait again, or roll back if that can help.
 
     A first deploy has nothing to go back to, and a degraded service has broken after a successful one.
@@ -365,13 +367,13 @@ def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
     return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
 
 
-def _service_line(service: View) -> Line:
+def _service_line(service: View) -> ProgressLine:
     """The progress of a stack's service. A running one is Checking until skep knows whether the deploy changes it."""
     life = service["life"]
     running = service["running"]
     wanted = service["wanted"]
     is_checking = life in {"waiting", "deploying"} and running == wanted and not service["detail"]
-    return Line(
+    return ProgressLine(
         plain(service["id"]),
         f"{running} left" if life == "removing" else f"{running}/{wanted}",
         "Checking" if is_checking else service_state(life),
@@ -379,7 +381,7 @@ def _service_line(service: View) -> Line:
     )
 
 
-def _with_services(line: Line, view: View | None) -> list[Line]:
+def _with_services(line: ProgressLine, view: View | None) -> list[ProgressLine]:
     """Put a line for each service of a stack before the stack's own line."""
     if view is None or view["kind"] != "stack":
         return [line]
@@ -393,7 +395,7 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
 
 
 def _with_output(
-    client: Client, wanted: Sequence[Goal], views: Mapping[str, View], messages: Mapping[Line, str]
+    client: Client, wanted: Sequence[Goal], views: Mapping[str, View], messages: Mapping[ProgressLine, str]
 ) -> CommandError:
     """A failure with these messages, followed by the last output of each workload's failed container.
 
@@ -435,21 +437,23 @@ def _released_s(client: Client, key: str, generation: float) -> float | None:
     return float(next(releases, kept[-1])["whenSeconds"]) if kept else None
 
 
-def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> Line | None:
+def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> ProgressLine | None:
     """A failed line if another change superseded the goal, otherwise None."""
     if not goal.own or view is None:
         return None
     cause = rivals.of(view, goal.generation, count=goal.count, gone=goal.gone)
-    return Line(goal.key, f"{view['ready']}/{view['desired']}", "Replaced", cause, failed=True) if cause else None
+    return (
+        ProgressLine(goal.key, f"{view['ready']}/{view['desired']}", "Replaced", cause, failed=True) if cause else None
+    )
 
 
-def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
+def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> ProgressLine:
     """The progress towards `goal`. A missing view means that the object was deleted.
 
     An observation older than `waited_s` cannot complete the goal: it may miss events from just before the command.
     """
     if view is None:
-        return Line(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
+        return ProgressLine(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
     state = state_of(view)
     undone = _rollback_reason(goal, view)
     if undone and not (goal.gone or goal.stopped):
@@ -461,30 +465,32 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     done = is_settled and view["generation"] >= goal.generation and not goal.gone
     ready = f"{view['ready']}/{view['desired']}"
     if done and view["unprovenSeconds"]:
-        return Line(goal.key, ready, state.word, NOT_YET_STABLE)
+        return ProgressLine(goal.key, ready, state.word, NOT_YET_STABLE)
     done = done and view["observedAgeSeconds"] <= waited_s
     failed = state.final and not (goal.gone or scales_while_paused)
-    return Line(goal.key, ready, state.word, state.detail, done=done, failed=failed)
+    return ProgressLine(goal.key, ready, state.word, state.detail, done=done, failed=failed)
 
 
-def _stop_failure(goal: Goal, view: View) -> Line | None:
+def _stop_failure(goal: Goal, view: View) -> ProgressLine | None:
     """A failed line if someone has done the opposite, or if skep cannot see that all containers have exited."""
     ready = f"{view['ready']}/{view['desired']}"
     if goal.stopped is not None and goal.stopped != bool(view["stopped"]):
-        return Line(goal.key, ready, "Started" if goal.stopped else "Stopped", plain(view["stopped"]), failed=True)
+        return ProgressLine(
+            goal.key, ready, "Started" if goal.stopped else "Stopped", plain(view["stopped"]), failed=True
+        )
     unseen = next((condition["message"] for condition in view["conditions"] if condition["reason"] == "Stopped"), "")
     if goal.stopped and view["converged"] and unseen:
-        return Line(goal.key, ready, "Stopped", plain(unseen), failed=True)
+        return ProgressLine(goal.key, ready, "Stopped", plain(unseen), failed=True)
     return None
 
 
-def _rolled_back(view: View, reason: str) -> Line:
+def _rolled_back(view: View, reason: str) -> ProgressLine:
     """The progress of an object whose change skep has rolled back.
 
     The wait for a stack lasts until its rollback ends, because only then do its services match each other.
     """
     state = state_of(view)
-    line = Line(view["key"], f"{view['ready']}/{view['desired']}", "RolledBack", reason, failed=True)
+    line = ProgressLine(view["key"], f"{view['ready']}/{view['desired']}", "RolledBack", reason, failed=True)
     if view["kind"] != "stack" or state.word in AT_REST:
         return line
     if state.final:
@@ -523,7 +529,7 @@ def _views(client: Client) -> dict[str, View]:
     return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
 
 
-def _failure(line: Line) -> str:
+def _failure(line: ProgressLine) -> str:
     if line.word == "Failed":  # the detail already names the failure
         return f"{line.key} ({line.ready} ready): {line.detail}"
     if line.word == "RolledBack" and line.key.startswith("stack/"):

@@ -17,7 +17,7 @@ THREAD = ThreadPoolExecutor(1, "aside")
 """The only worker thread. Python runs one thread at a time, so each further one would only slow the event loop."""
 
 
-async def aside(inputs: Iterable[bytes | Spec], compute: Callable[[], T]) -> T:
+async def compute_off_loop(inputs: Iterable[bytes | Spec], compute: Callable[[], T]) -> T:
     """Call `compute`, on the thread if the specs that it reads are large. It must read only frozen values."""
     if sum(map(_share_of_limit, inputs)) < 1:
         return compute()

@@ -55,8 +55,8 @@ from skep.planner.render.service_spec import FINGERPRINT_LABEL
 from skep.planner.volumes.changes import require_settled
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
 from skep.planner.volumes.pins import (
-    Newcomer,
     ServicePins,
+    UnplacedVolume,
     VolumePresence,
     first_node,
     linked,
@@ -423,7 +423,7 @@ class Pins:
         pins = [site_of(data, other).pin for other in volumes - {volume}]
         beside = {pin.node_id for pin in pins if pin and not pin.exempt}
         was_deployed = volume in user.was_deployed or bool(data.users(volume))
-        found = first_node(Newcomer(volume, user.service, sharers, beside, was_deployed), data, seen)
+        found = first_node(UnplacedVolume(volume, user.service, sharers, beside, was_deployed), data, seen)
         if not isinstance(found, Node):
             return found
         has_run = any(task.container_id for service in data.users(volume) for task in data.tasks_of(service))

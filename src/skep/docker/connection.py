@@ -202,7 +202,7 @@ class Lane(StrEnum):
 class Request:
     """One request. `what` names the action in errors ("start container x"). `data` is JSON or a tar stream.
 
-    `registry_auth` is the secret value of X-Registry-Auth. `meaning` selects the error class for an error response.
+    `registry_auth` is the secret value of X-Registry-Auth. `classifier` selects the error class for an error response.
     A response longer than `bytes_max` is an error. `api` replaces the negotiated version, if the engine supports it.
     """
 
@@ -212,7 +212,7 @@ class Request:
     query: Query = NO_QUERY
     data: bytes | AsyncIterator[bytes] | None = None
     registry_auth: str = field(default="", repr=False)
-    meaning: Classifier = answer_kind
+    classifier: Classifier = answer_kind
     bytes_max: int = ACT_BYTES_MAX
     api: tuple[int, int] | None = None
 
@@ -390,12 +390,12 @@ class Connection:
         timeout_s: float = ACT_TIMEOUT_S,
         lane: Lane = Lane.ACT,
         registry_auth: str = "",
-        meaning: Classifier = answer_kind,
+        classifier: Classifier = answer_kind,
         api: tuple[int, int] | None = None,
     ) -> bytes:
         """Sends a write request and returns the response body, which may be empty."""
         data = None if body is None else msgspec.json.encode(body)
-        request = Request(what, method, path, query, data, registry_auth, meaning, api=api)
+        request = Request(what, method, path, query, data, registry_auth, classifier, api=api)
         return bytes(await self._call(request, timeout_s, lane))
 
     async def create(
@@ -408,7 +408,7 @@ class Connection:
         body: JsonObject,
         timeout_s: float = ACT_TIMEOUT_S,
         registry_auth: str = "",
-        meaning: Classifier = answer_kind,
+        classifier: Classifier = answer_kind,
         lane: Lane = Lane.ACT,
         api: tuple[int, int] | None = None,
     ) -> T:
@@ -422,15 +422,17 @@ class Connection:
             timeout_s=timeout_s,
             lane=lane,
             registry_auth=registry_auth,
-            meaning=meaning,
+            classifier=classifier,
             api=api,
         )
         return self._parsed(what, answer, type_)
 
-    async def remove(self, what: str, path: str, query: Query = NO_QUERY, *, meaning: Classifier = answer_kind) -> None:
+    async def remove(
+        self, what: str, path: str, query: Query = NO_QUERY, *, classifier: Classifier = answer_kind
+    ) -> None:
         """DELETE. A missing object counts as success."""
         try:
-            await self.act(what, "DELETE", path, query, meaning=meaning)
+            await self.act(what, "DELETE", path, query, classifier=classifier)
         except NotFoundError:
             return
 
@@ -508,7 +510,7 @@ class Connection:
         except SkepError:
             raise
         except _RefusedError as error:
-            raise engine_error(error.status, error.message, what, self.endpoint, request.meaning) from error
+            raise engine_error(error.status, error.message, what, self.endpoint, request.classifier) from error
         except IdleTimeoutError as error:
             raise self._unavailable(what, error, str(error)) from error
         except TimeoutError as error:

@@ -45,7 +45,7 @@ from skep.model.json import JsonObject, value_at
 from skep.model.phrases import failed_on
 from skep.model.runs import RUN_LABEL
 from skep.model.swarm_errors import MANAGER_FAULTS
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
 
 # --- Differences of classic Swarm (semantics.md 5.4)
@@ -892,7 +892,7 @@ def _exit_code(status: _TaskStatus) -> int | None:
     return None
 
 
-@recent
+@cache_recent
 def _without_hidden(error: str, template: bytes) -> str:
     """A task's error without the hidden values of its own spec, which may be older than its service's."""
     body = {"TaskTemplate": json.decode(template) if template else {}}
@@ -922,7 +922,7 @@ class _TaskSpec(Struct, rename="pascal"):
     resources: _TaskResources | None = None
 
 
-@recent
+@cache_recent
 def _facts_of_template(text: bytes) -> tuple[str, Compute, str, tuple[str, ...]]:
     """A task's image, its reservations, the name of its run, and its networks."""
     try:
@@ -948,7 +948,7 @@ Swarm distinguishes a missing placement from an empty one. That change plus a ne
 """
 
 
-@recent
+@cache_recent
 def _hash_of_text(spec: bytes, fields: tuple[str, ...] = _HASHED) -> str:
     """Like `_hash_of`, for JSON text. Cached, because most tasks of a service have identical specs."""
     return _hash_of(json.decode(spec), fields) if spec else ""
@@ -1080,11 +1080,13 @@ def service_kind(status: int, message: str) -> type[SkepError]:
     return SpecRefusedError if kind is RejectedError and not _contains(message, _TEMPORARY) else kind
 
 
-def engine_error(status: int, message: str, what: str, endpoint: str, meaning: Classifier = answer_kind) -> SkepError:
+def engine_error(
+    status: int, message: str, what: str, endpoint: str, classifier: Classifier = answer_kind
+) -> SkepError:
     """The error for a failed response. `what` is the attempted action ("start x").
 
     Status 0 stands for an error inside a stream whose HTTP status was 200.
     """
     answer = f"the engine answered {status or 'in its stream'}: {shortened(message.strip())}"
-    error_type = meaning(status, message)
+    error_type = classifier(status, message)
     return error_type(redact(failed_on(endpoint, what, answer)))

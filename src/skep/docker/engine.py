@@ -148,7 +148,7 @@ class ImageCalls(LookupCalls):
             async for value in json_values(chunks):
                 progress = msgspec.json.decode(value, type=decode.ProgressLine)
                 if progress.failure:
-                    raise engine_error(0, progress.failure, request.what, self._http.endpoint, request.meaning)
+                    raise engine_error(0, progress.failure, request.what, self._http.endpoint, request.classifier)
                 status = progress.status or status
         return status
 
@@ -187,7 +187,7 @@ class ServiceCalls:
             _CreatedService,
             body=body,
             registry_auth=auth,
-            meaning=service_kind,
+            classifier=service_kind,
             api=_api_for(body),
         )
         return created.ID
@@ -219,7 +219,7 @@ class ServiceCalls:
         path = f"services/{quote(service)}/update"
         query = [("version", str(version))]
         await self._http.act(
-            what, "POST", path, query, body=body, registry_auth=auth, meaning=service_kind, api=_api_for(body)
+            what, "POST", path, query, body=body, registry_auth=auth, classifier=service_kind, api=_api_for(body)
         )
 
     async def _credentials(self, spec: JsonObject) -> Credentials:
@@ -310,7 +310,7 @@ class SwarmCalls:
     async def init_swarm(self, address: str, pool: str = "") -> None:
         pools: JsonObject = {"DefaultAddrPool": [pool], "SubnetSize": 24} if pool else {}
         body = {"ListenAddr": SWARM_LISTEN, "AdvertiseAddr": address, **pools}
-        await self._http.act("found a Swarm", "POST", "swarm/init", body=body, meaning=decode.membership_kind)
+        await self._http.act("found a Swarm", "POST", "swarm/init", body=body, classifier=decode.membership_kind)
 
     async def join_swarm(self, address: str, manager: str, token: str) -> None:
         body: JsonObject = {
@@ -320,12 +320,12 @@ class SwarmCalls:
             "JoinToken": token,
         }
         what = f"join the Swarm of {manager}"
-        await self._http.act(what, "POST", "swarm/join", body=body, meaning=decode.membership_kind)
+        await self._http.act(what, "POST", "swarm/join", body=body, classifier=decode.membership_kind)
 
     async def leave_swarm(self) -> None:
         with suppress(NotFoundError):
             query = [("force", "1")]
-            await self._http.act("leave the Swarm", "POST", "swarm/leave", query, meaning=decode.membership_kind)
+            await self._http.act("leave the Swarm", "POST", "swarm/leave", query, classifier=decode.membership_kind)
 
     async def recover_swarm(self) -> None:
         """Force a new cluster from this manager's state.
@@ -572,13 +572,13 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
             body=classic_body(body),
             timeout_s=WORK_TIMEOUT_S,
             registry_auth=(await self._http.credentials(str(body["Image"]))).header,
-            meaning=create_kind,
+            classifier=create_kind,
         )
         return created.Id
 
     async def start_container(self, container: str) -> None:
         path = f"containers/{quote(container)}/start"
-        await self._http.act(f"start container {container}", "POST", path, meaning=start_kind)
+        await self._http.act(f"start container {container}", "POST", path, classifier=start_kind)
 
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         """Stop a container. If `grace_s` is None, the container's own grace period applies."""
@@ -602,7 +602,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         """Remove a container. Returns False on a conflict, such as another removal in progress."""
         try:
             query = [("force", "1"), ("v", "0" if keep_volumes else "1")]
-            await self._http.remove(what, f"containers/{quote(container)}", query, meaning=remove_kind)
+            await self._http.remove(what, f"containers/{quote(container)}", query, classifier=remove_kind)
         except ConflictError:
             return False
         return True
@@ -655,7 +655,9 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         await self._http.act(what, "POST", path, body={"Container": container, "EndpointConfig": endpoint})
 
     async def remove_network(self, network: str) -> None:
-        await self._http.remove(f"remove network {network}", f"networks/{quote(network)}", meaning=decode.in_use_kind)
+        await self._http.remove(
+            f"remove network {network}", f"networks/{quote(network)}", classifier=decode.in_use_kind
+        )
 
 
 def _label_filters(labels: Mapping[str, str]) -> list[tuple[str, str]]:

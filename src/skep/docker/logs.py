@@ -38,7 +38,7 @@ class LogCalls:
         if options.since_ns:
             query.append(("since", "{}.{:09d}".format(*divmod(options.since_ns, SECOND_NS))))
         path = f"{'tasks' if task else 'containers'}/{quote(id)}/logs"
-        request = Request("read logs", "GET", path, query, meaning=_error_kind)
+        request = Request("read logs", "GET", path, query, classifier=_error_kind)
         decoder = LogDecoder()
         if await self._http.is_classic():
             yield []  # a classic Swarm manager holds its response back until the container writes a line

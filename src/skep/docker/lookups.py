@@ -17,7 +17,7 @@ from skep.model.lookups import LookupFailure, RegistryError
 
 MANIFESTS_MAX = 100
 
-BUILT_PATIENCE_S = 5.0
+BUILT_TIMEOUT_S = 5.0
 """Registry timeout for an image that was built or loaded locally. Without DNS, the engine waits 20 s."""
 SILENCE_S = 300.0
 """For so long after a timeout, that registry is not asked about images that may be local."""
@@ -123,12 +123,12 @@ class LookupCalls:
         may_be_local = local is not None and not local.digests and not insist
         if may_be_local and time.monotonic() < self._silent_until_s.get(registry, 0.0):
             raise _error(image, LookupFailure.SILENT, f"it timed out within the last {SILENCE_S / 60:g} minutes")
-        timeout_s = BUILT_PATIENCE_S if may_be_local and local and local.is_built else None
+        timeout_s = BUILT_TIMEOUT_S if may_be_local and local and local.is_built else None
         began_s = time.monotonic()
         try:
             answer = await self._ask_registry(image, login, timeout_s)
         except RegistryError as error:
-            if error.failure is LookupFailure.SILENT and time.monotonic() - began_s >= BUILT_PATIENCE_S:
+            if error.failure is LookupFailure.SILENT and time.monotonic() - began_s >= BUILT_TIMEOUT_S:
                 self._silent_until_s = {**self._silent_until_s, registry: time.monotonic() + SILENCE_S}
             raise
         self._silent_until_s = {**self._silent_until_s, registry: 0.0}

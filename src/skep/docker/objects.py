@@ -80,4 +80,4 @@ class ObjectCalls:
         await self._http.act(what, "POST", path, [("version", str(version))], body={**data.spec, **changes})
 
     async def remove_data(self, data: ClusterObject) -> None:
-        await self._http.remove(f"remove {data.kind} {data.name}", f"{data.kind}s/{data.id}", meaning=in_use_kind)
+        await self._http.remove(f"remove {data.kind} {data.name}", f"{data.kind}s/{data.id}", classifier=in_use_kind)

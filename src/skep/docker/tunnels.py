@@ -382,7 +382,7 @@ class SshConnector(TunnelConnector):
                 self._target,
                 self._command,
                 lambda ours, session: self._register_and_greet(ours, _SshTunnel(session)),
-                patience_s=LOGIN_RETRY_WAIT_S,
+                retry_wait_s=LOGIN_RETRY_WAIT_S,
             )
         except SshError as error:
             raise UnreachableError(str(error)) from error

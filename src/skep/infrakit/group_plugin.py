@@ -167,14 +167,14 @@ class Committed:
 
 
 @dataclass(frozen=True, slots=True)
-class Live:
+class LiveMachine:
     """An existing machine. `slot` is its logical ID. `current`: it matches the new spec ("desired" in InfraKit)."""
 
     slot: str | None
     current: bool
 
 
-def commit_text(before: Committed | None, after: Committed, live: Sequence[Live]) -> str:
+def commit_text(before: Committed | None, after: Committed, live: Sequence[LiveMachine]) -> str:
     """Summarises a commit. `before` is None for a new group. `live` are the machines with its tag."""
     if before is None:
         return _summarise_new_group(after.allocation, live)
@@ -186,14 +186,14 @@ def commit_text(before: Committed | None, after: Committed, live: Sequence[Live]
     return _summarise_new_ids(frozenset(wanted), live)
 
 
-def _summarise_new_group(allocation: Allocation, live: Sequence[Live]) -> str:
+def _summarise_new_group(allocation: Allocation, live: Sequence[LiveMachine]) -> str:
     """Summarises the first commit of a group, which may adopt existing machines."""
     text = f"Managing {allocation.count} instances"
     rolled = _count_replaced(allocation, live)
     return f"{text}, then {_lower(_rolling(rolled))}" if rolled else text
 
 
-def _count_replaced(allocation: Allocation, live: Sequence[Live]) -> int:
+def _count_replaced(allocation: Allocation, live: Sequence[LiveMachine]) -> int:
     """The number of machines to replace. Scaling down removes outdated machines first."""
     wanted = frozenset(allocation.logical_ids)
     staying = [machine for machine in live if not wanted or machine.slot in wanted]
@@ -202,7 +202,7 @@ def _count_replaced(allocation: Allocation, live: Sequence[Live]) -> int:
     return min(outdated, max(0, allocation.count - current))
 
 
-def _summarise_sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
+def _summarise_sized(before: Committed, after: Committed, live: Sequence[LiveMachine]) -> str:
     """Summarises a commit of a group without logical IDs.
 
     Like InfraKit's scaler, it compares the sizes in the specs and not the number of machines.
@@ -226,7 +226,7 @@ def _summarise_shrinking(fewer: int, size: int, rolled: int) -> str:
     return f"{text},  then {_lower(_rolling(rolled))}" if rolled else text
 
 
-def _summarise_new_ids(wanted: frozenset[str], live: Sequence[Live]) -> str:
+def _summarise_new_ids(wanted: frozenset[str], live: Sequence[LiveMachine]) -> str:
     """Summarises a commit that changes the logical IDs.
 
     InfraKit crashes while trying to reject this (infrakit-compat.md 3.10: G4, G5).
@@ -316,14 +316,14 @@ class CommittedGroups:
             raise not_found("Instance", asked.instance.plugin) from error
         await instance.validate(asked.instance.properties)
 
-    async def _compared(self, spec: GroupSpec) -> tuple[Committed | None, Committed, Sequence[Live]]:
+    async def _compared(self, spec: GroupSpec) -> tuple[Committed | None, Committed, Sequence[LiveMachine]]:
         """The group before and after the commit, and a fresh list of its machines."""
         document = await self._catalog.get(spec.key)
         before = None if document is None or document.removed else _group_of(document)
         wanted = fingerprint(spec)
         first = spec if document is None or before is None else first_spec(document)
         machines = await self._machines(spec)
-        live = [Live(d.logical_id, made_of(d.tags, spec, first) == wanted) for d in machines]
+        live = [LiveMachine(d.logical_id, made_of(d.tags, spec, first) == wanted) for d in machines]
         return _compared_parts(before), Committed(spec.allocation, wanted), live
 
     async def _machines(self, spec: GroupSpec) -> Sequence[InstanceDescription]:
@@ -344,7 +344,7 @@ class CommittedGroups:
         listed = await self._machines(_group_of(document))
         known = {member.id for member in view.members}
         converged = view.converged and known == {d.id for d in listed}
-        error = "" if converged else _last_error(await self._observations.standing(document.key))
+        error = "" if converged else _last_error(await self._observations.key_state(document.key))
         return GroupDescription(tuple(listed), converged, error)
 
     async def inspect(self) -> Sequence[CommittedGroup]:
@@ -386,7 +386,7 @@ class CommittedGroups:
 
     async def _refuse_if_holding_data(self, key: Key, instances: Sequence[str]) -> None:
         """Raises RefusedError if a volume lives on one of the machines, and UnavailableError while that is unknown."""
-        seen = (await self._observations.standing(key)).seen
+        seen = (await self._observations.key_state(key)).seen
         if seen is None:
             raise UnavailableError(f"Group '{key.name}' has not been observed yet; nothing was destroyed")
         if holders := [member for member in seen.observed.members if member.id in instances and member.volumes]:
@@ -429,7 +429,7 @@ class CommittedGroups:
         [change, *_] = await self._commands.delete(document.key, Caller(who or ASKER), again=True)
         waiting = _DestroyWatch(group, change.generation, self._clock.monotonic_s())
         while await self._is_being_destroyed(document):
-            waiting.look(await self._observations.standing(document.key), self._clock.monotonic_s())
+            waiting.look(await self._observations.key_state(document.key), self._clock.monotonic_s())
             await self._clock.sleep(DESTROY_POLL_S)
 
     async def _is_being_destroyed(self, before: SpecDocument) -> bool:

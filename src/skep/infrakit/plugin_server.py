@@ -35,7 +35,7 @@ class Timeouts(ServerTimeouts):
     grace_s: int = 10
 
 
-PATIENCE = Timeouts()
+DEFAULT_TIMEOUTS = Timeouts()
 
 
 class Application(Protocol):
@@ -118,7 +118,7 @@ class _PluginProtocol(PeerProtocol):
         A request's time runs from its first byte, because Go clients open spare connections that stay silent.
         """
         super().connection_made(transport)
-        self._stop_clock()
+        self._cancel_deadline()
 
     def _should_upgrade_to_ws(self) -> bool:
         return False
@@ -157,7 +157,7 @@ def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
 
 
 async def answer_on(
-    listener: socket.socket, app: Application, stop: asyncio.Event, timeouts: Timeouts = PATIENCE
+    listener: socket.socket, app: Application, stop: asyncio.Event, timeouts: Timeouts = DEFAULT_TIMEOUTS
 ) -> None:
     """Serves until `stop`, then gives running calls a grace period."""
     calls = _Calls(app)

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
 from skep.infrakit.plugin_connections import Address
-from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient, without_blocking
+from skep.infrakit.rpc_client import DEADLINES, MethodTimeout, Peer, RpcClient, without_blocking
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.leadership import ON_ONE_HOST
@@ -294,7 +294,7 @@ class PluginFolder:
     """
 
     def __init__(
-        self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES, fence: Fence = no_fence
+        self, folder: Path, hint: str = "", deadlines: Mapping[str, MethodTimeout] = DEADLINES, fence: Fence = no_fence
     ) -> None:
         self._folder = folder
         self._hint = hint

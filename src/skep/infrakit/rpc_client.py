@@ -44,18 +44,18 @@ TEXT_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Deadline:
+class MethodTimeout:
     """A method's timeout. `act`: the method is a slow action, which may still succeed after the timeout."""
 
     seconds: float
     act: bool = False
 
 
-READ = Deadline(60)
+READ = MethodTimeout(60)
 """A listing or a check, which may page through a cloud API or wait for a busy engine."""
-MACHINE = Deadline(30 * 60, act=True)
+MACHINE = MethodTimeout(30 * 60, act=True)
 """Enough to download a box, boot a machine or drain a node. InfraKit's single short timeout broke these calls."""
-HANDSHAKE = Deadline(15)
+HANDSHAKE = MethodTimeout(15)
 """A handshake needs no I/O in the plugin."""
 
 DEADLINES = {
@@ -70,19 +70,19 @@ DEADLINES = {
     # Creates nothing, and makes at most three engine calls.
     "Flavor.Prepare": READ,
     # Called per machine. A hanging call delays the health of all others.
-    "Flavor.Healthy": Deadline(20),
+    "Flavor.Healthy": MethodTimeout(20),
     "Flavor.Drain": MACHINE,
     # Calls plugins in turn: flavor, instance, and the listing for the plan.
-    "Group.CommitGroup": Deadline(5 * 60, act=True),
+    "Group.CommitGroup": MethodTimeout(5 * 60, act=True),
     # InfraKit's plugin waits for a tick of the running update.
     "Group.FreeGroup": READ,
     "Group.DescribeGroup": READ,
     "Group.InspectGroups": READ,
     # InfraKit's plugin drains and destroys the machines one by one before it responds.
-    "Group.DestroyGroup": Deadline(4 * 60 * 60, act=True),
-    "Group.DestroyInstances": Deadline(4 * 60 * 60, act=True),
+    "Group.DestroyGroup": MethodTimeout(4 * 60 * 60, act=True),
+    "Group.DestroyInstances": MethodTimeout(4 * 60 * 60, act=True),
     "Group.Size": READ,
-    "Group.SetSize": Deadline(5 * 60, act=True),
+    "Group.SetSize": MethodTimeout(5 * 60, act=True),
 }
 """The timeout of each method, and the concurrency limit that applies to it."""
 
@@ -100,7 +100,7 @@ class RpcClient:
         self,
         name: str,
         locate: Callable[[], Address],
-        deadlines: Mapping[str, Deadline] = DEADLINES,
+        deadlines: Mapping[str, MethodTimeout] = DEADLINES,
         fence: Fence = no_fence,
     ) -> None:
         self.name = name

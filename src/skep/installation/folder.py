@@ -61,7 +61,7 @@ class Folder:
 
     def machines(self) -> SourceFile:
         """The text of machines.yaml. Raises InvalidError."""
-        name = shown(self.machines_path)
+        name = display_path(self.machines_path)
         try:
             return SourceFile(name, decode(self.machines_path.read_bytes()))
         except OSError as error:
@@ -86,7 +86,7 @@ class Folder:
         return [host.target for host in hosts if host.role is Role.MANAGER]
 
 
-def shown(path: Path) -> str:
+def display_path(path: Path) -> str:
     """A path for messages: relative if it is below the working directory."""
     try:
         return str(path.relative_to(Path.cwd()))
@@ -100,4 +100,4 @@ def writing(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise RejectedError(f"can't write {shown(path)}: {error.strerror or error}") from error
+        raise RejectedError(f"can't write {display_path(path)}: {error.strerror or error}") from error

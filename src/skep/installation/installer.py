@@ -5,9 +5,9 @@ import hashlib
 
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
-from skep.installation.steps import POLL_S, Steps, logins_to_record
+from skep.installation.steps import POLL_S, StepRunner, logins_to_record
 from skep.installation.surroundings import Preview, Surroundings
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
@@ -35,7 +35,7 @@ class Installer:
         self._is_dry = is_dry
         self._listed = folder.hosts()
         self._wanted = self._read_wanted()
-        self._visit = Visit(folder, outside.connect, outside.holder, locks=not is_dry)
+        self._visit = HostVisit(folder, outside.connect, outside.holder, locks=not is_dry)
         self._targets = self._visit.targets
         self._states = self._visit.states
 
@@ -154,7 +154,9 @@ class Installer:
             return
         if plan.steps:
             outside.console.confirm()
-        steps = Steps(self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives)
+        steps = StepRunner(
+            self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives
+        )
         await steps.run()
         if not plan.is_partial:
             managers = addresses(survey.managers)

@@ -29,19 +29,19 @@ _UV_NETWORK = re.compile("INDEX|FIND_LINKS|INSECURE_HOST|HTTP_|KEYRING|CERTS")
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Source:
+class WheelSource:
     """The arguments and the whole environment that tell uv where the wheels are."""
 
     arguments: tuple[str, ...]
     environ: Mapping[str, str]
 
 
-def folder_source(wheels: Path, environ: Mapping[str, str]) -> Source:
+def folder_source(wheels: Path, environ: Mapping[str, str]) -> WheelSource:
     """A source that asks no index."""
-    return Source(("--offline", "--no-index", f"--find-links={wheels.absolute().as_uri()}"), _without_uv(environ))
+    return WheelSource(("--offline", "--no-index", f"--find-links={wheels.absolute().as_uri()}"), _without_uv(environ))
 
 
-def index_source(environ: Mapping[str, str]) -> Source:
+def index_source(environ: Mapping[str, str]) -> WheelSource:
     """The indexes that `pip install` would ask. uv's own variables win. Raises InvalidError for a bad pip.conf."""
     settings = _pip_settings(environ)
     variables = {
@@ -54,7 +54,7 @@ def index_source(environ: Mapping[str, str]) -> Source:
     # Like pip, look in every index. The lock's hashes make that safe.
     defaults = {"UV_INDEX_STRATEGY": "unsafe-best-match", "UV_SYSTEM_CERTS": "1"}
     no_index = settings.get("no-index", "").lower() in ("1", "y", "yes", "t", "true", "on")
-    return Source(("--no-index",) if no_index else (), _without_uv(environ) | defaults | variables | own)
+    return WheelSource(("--no-index",) if no_index else (), _without_uv(environ) | defaults | variables | own)
 
 
 def hide_logins(text: str) -> str:

@@ -3,16 +3,16 @@
 It works over the user's own SSH logins, because no server leads without a quorum.
 """
 
-from skep.installation.steps import on_all
+from skep.installation.steps import on_each_host
 from skep.installation.surroundings import Console
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.model.errors import RejectedError, SkepError
 from skep.planner.installation.recovery import Recovery, plan_recovery
 from skep.planner.installation.survey import addresses
 from skep.system.ssh.login_errors import SshCause, SshError
 
 
-async def recover(visit: Visit, console: Console, wanted: str, why: str, *, is_confirmed: bool) -> Recovery:
+async def recover(visit: HostVisit, console: Console, wanted: str, why: str, *, is_confirmed: bool) -> Recovery:
     """Plan the recovery, and carry it out if confirmed.
 
     `wanted` names the manager to recover from, and `why` goes into its journal. Nothing of the folder is installed, so
@@ -37,7 +37,7 @@ def _shows_host_is_up(error: SkepError) -> bool:
     return isinstance(error, RejectedError)
 
 
-def _address_of(visit: Visit, wanted: str) -> str:
+def _address_of(visit: HostVisit, wanted: str) -> str:
     """The address of the host that the user has named.
 
     Users also know a host by its name, and by their login to it.
@@ -47,7 +47,7 @@ def _address_of(visit: Visit, wanted: str) -> str:
     return found[0] if len(found) == 1 else name
 
 
-async def _carry_out(visit: Visit, console: Console, plan: Recovery, why: str) -> None:
+async def _carry_out(visit: HostVisit, console: Console, plan: Recovery, why: str) -> None:
     """Revoke the lost managers' keys, make the survivor the only manager, and wait for its server.
 
     The keys go first: lost managers that return together may lead an old copy of the store.
@@ -60,7 +60,7 @@ async def _carry_out(visit: Visit, console: Console, plan: Recovery, why: str) -
 
     survivor = visit.hosts[plan.survivor]
     try:
-        await on_all(addresses(visit.own), revoke)
+        await on_each_host(addresses(visit.own), revoke)
         console.progress(plan.survivor, "making it the only manager")
         await survivor.recover_swarm(why)
     except SkepError as error:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pyrage
 
-from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
+from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
 from skep.installation.marker import Marker
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
@@ -85,7 +85,9 @@ class Scaffold:
             yield Fault(f"must be an email address for Let's Encrypt, not {self.email!r}", "--https")
         names = [MARKER_FILE, MACHINES_FILE, CONFIG_NAME, _STORE_KEY_FILE, *([PROXY_FILE] if self.email else [])]
         if taken := [name for name in names if os.path.lexists(self.path / name)]:
-            yield Fault(f"already has {', '.join(taken)}, and `skep init` overwrites nothing", file=shown(self.path))
+            yield Fault(
+                f"already has {', '.join(taken)}, and `skep init` overwrites nothing", file=display_path(self.path)
+            )
         key = key_path(Marker("ID", self.name, ""), self.environ)
         if Path(os.path.realpath(key)).is_relative_to(os.path.realpath(self.path)):
             yield Fault(f"the key in {key.parent} would be committed with the folder: choose another folder")

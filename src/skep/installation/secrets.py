@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
+from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.marker import Marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
 from skep.model.folder import STORE_KEY, SUFFIX
@@ -55,7 +55,7 @@ def _stems(place: Path) -> list[str]:
     except FileNotFoundError:
         return []
     except OSError as error:
-        raise RefusedError(unreadable("folder", shown(place), error)) from error
+        raise RefusedError(unreadable("folder", display_path(place), error)) from error
 
 
 def _checked(name: str) -> str:
@@ -98,9 +98,9 @@ class Secrets:
     def decrypt(self, path: Path) -> bytes:
         """The content of any age file, also an armored one. Raises RefusedError."""
         try:
-            return self.key.decrypt(path.read_bytes(), shown(path))
+            return self.key.decrypt(path.read_bytes(), display_path(path))
         except OSError as error:
-            raise RefusedError(unreadable("secret", shown(path), error)) from error
+            raise RefusedError(unreadable("secret", display_path(path), error)) from error
 
     def check_name(self, name: str, *, replace: bool) -> None:
         """Raise the error that `put` would raise for this name."""
@@ -153,7 +153,7 @@ class Secrets:
             return path
         if name == STORE_KEY:
             raise NotFoundError(
-                f"{shown(path)} is missing, and no new key opens the store: restore it from version control"
+                f"{display_path(path)} is missing, and no new key opens the store: restore it from version control"
             )
         advice = did_you_mean(name, names) or f": create it with `skep secret set {name}`"
         raise NotFoundError(f"{self.folder.marker.name} has no secret {name}{advice}")

@@ -30,7 +30,7 @@ The leader takes a rebuilt host for healthy until the Swarm misses its node.
 """
 
 
-async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
+async def on_each_host(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
     """Act on the hosts at once. A failure cuts no other host short, and RejectedError then lists all failures."""
     results = await asyncio.gather(*map(act, hosts), return_exceptions=True)
     errors = [result for result in results if result is not None]
@@ -51,7 +51,7 @@ def logins_to_record(marker: Marker, survey: InstallationSurvey, targets: Mappin
 
 
 @dataclass
-class Steps:
+class StepRunner:
     """Runs the steps of one install in order, with a method for each kind of `Act`.
 
     `hosts` are locked. `targets` are this computer's logins to them. `archives` are the packed programs.
@@ -103,7 +103,7 @@ class Steps:
             if step.act in as_a_whole:
                 await as_a_whole[step.act](step)
             else:
-                await on_all(step.hosts, partial(for_each_host[step.act], step))
+                await on_each_host(step.hosts, partial(for_each_host[step.act], step))
 
     def require_lock(self) -> None:
         """Raise RefusedError if this install has lost the locks of all listed hosts.
@@ -139,7 +139,7 @@ class Steps:
                 hosts=logins_to_record(marker, survey, self.targets),
             )
         )
-        await on_all(step.hosts, lambda address: self.hosts[address].stamp(stamp))
+        await on_each_host(step.hosts, lambda address: self.hosts[address].stamp(stamp))
         if survey.founds and marker.swarm_id:
             self.folder.save_marker(replace(self.folder.marker, swarm_id=""))
 
@@ -147,12 +147,12 @@ class Steps:
         """Stamp the hosts as no longer rebuilding, which lets plain installs in again."""
         marker = self.folder.marker
         stamp = Stamp(marker.id, marker.serial, self.survey.wanted.stamp.version, marker.change)
-        await on_all(addresses(self.survey.listed), lambda address: self.hosts[address].stamp(stamp))
+        await on_each_host(addresses(self.survey.listed), lambda address: self.hosts[address].stamp(stamp))
 
     async def _record_swarm(self) -> None:
         """Save the Swarm's ID in the marker, unless that has one."""
         if not self.folder.marker.swarm_id:
-            await on_all(addresses(self.survey.managers), self._examine)
+            await on_each_host(addresses(self.survey.managers), self._examine)
             found = max(state.swarm.id for state in self._states.values())
             self.folder.save_marker(replace(self.folder.marker, swarm_id=found))
 
@@ -167,7 +167,7 @@ class Steps:
 
         owners = key_owners(self.survey)
         keyless = (state for state in self._states.values() if state.address in owners and not state.key)
-        await on_all(addresses(keyless), make_key)
+        await on_each_host(addresses(keyless), make_key)
         await self._set_access(owners, self._known)
 
     async def _set_access(self, managers: Collection[str], reached: Collection[str]) -> None:
@@ -185,7 +185,7 @@ class Steps:
                 state = replace(state, logins=logins)
             self._states[address] = replace(state, authorized=keys)
 
-        await on_all([address for address in self._states if address in reached], update)
+        await on_each_host([address for address in self._states if address in reached], update)
 
     async def _try_logins(self, _: InstallStep, address: str) -> None:
         if errors := await self.hosts[address].try_logins(addresses(self.survey.listed)):
@@ -289,7 +289,7 @@ class Steps:
                     await self._record_swarm()
                 raise
             await self._record_swarm()
-            await on_all(waiting, self._examine)
+            await on_each_host(waiting, self._examine)
             waiting = [address for address in waiting if not self._is_placed(address)]
             if not waiting:
                 return
@@ -311,7 +311,7 @@ class Steps:
             self._report(address, "removing the server, with its key and secrets")
             await self.hosts[address].remove_server()
         await self._set_access(self.survey.wanted.managers, self._known)
-        await on_all(addresses(self.survey.managers), partial(self._verify, step))
+        await on_each_host(addresses(self.survey.managers), partial(self._verify, step))
 
     async def _release(self, step: InstallStep) -> None:
         """Remove skep from the hosts that machines.yaml has dropped, and forget them."""
@@ -325,7 +325,7 @@ class Steps:
 
         wanted = self.survey.wanted
         marker = self.folder.marker
-        await on_all(step.hosts, release)
+        await on_each_host(step.hosts, release)
         await self._set_access(wanted.managers, wanted.listed)
         kept = {address: login for address, login in marker.hosts.items() if address in wanted.listed}
         self.folder.save_marker(replace(marker, hosts=kept))

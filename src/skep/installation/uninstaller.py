@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.steps import on_all
+from skep.installation.steps import on_each_host
 from skep.installation.surroundings import Console
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.planner.installation.refusals import about, old_folder_refusal, split_refusal
@@ -27,7 +27,7 @@ class Uninstaller:
     `open_work` asks a server for the work that would stay half done. `backup` is the file to save, or None for none.
     """
 
-    visit: Visit
+    visit: HostVisit
     console: Console
     open_work: Callable[[SshTarget], Sequence[str]]
     backup: Path | None
@@ -138,9 +138,9 @@ class Uninstaller:
             await self.visit.hosts[address].remove()
 
         try:
-            await on_all(addresses(self._servers[1:]), remove_server)
-            await on_all(addresses(self._servers[:1]), remove_server)
-            await on_all(addresses(self.visit.own), release)
+            await on_each_host(addresses(self._servers[1:]), remove_server)
+            await on_each_host(addresses(self._servers[:1]), remove_server)
+            await on_each_host(addresses(self.visit.own), release)
         except SkepError as error:
             raise RejectedError(f"{error}\nTo remove the rest, run `skep uninstall` again.") from error
 

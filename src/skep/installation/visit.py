@@ -5,14 +5,14 @@ from contextlib import AsyncExitStack
 
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import Host
-from skep.installation.steps import on_all
+from skep.installation.steps import on_each_host
 from skep.installation.surroundings import Connect
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.installation import HostState
 from skep.specs.endpoints import SshTarget
 
 
-class Visit(AsyncExitStack):
+class HostVisit(AsyncExitStack):
     """One command's logins to the hosts, their locks, and the states that it has read.
 
     It keeps the logins and locks until its block ends. Each address of `targets` has a state or an error.
@@ -40,7 +40,7 @@ class Visit(AsyncExitStack):
         await self._add({login.address: SshTarget(login.address, login.user, login.port) for login in logins})
 
     async def examine_again(self) -> None:
-        await on_all(list(self.states), self._examine)
+        await on_each_host(list(self.states), self._examine)
 
     @property
     def own(self) -> list[HostState]:
@@ -62,7 +62,7 @@ class Visit(AsyncExitStack):
         if new := {address: target for address, target in targets.items() if address not in self.targets}:
             self.targets |= new
             self.hosts |= await self.enter_async_context(self._connect(new))
-            await on_all(new, lambda address: self._examine(address, locks=self._locks))
+            await on_each_host(new, lambda address: self._examine(address, locks=self._locks))
 
     def _current_owner(self, address: str, target: SshTarget) -> str:
         """The visited host that has this address or login now, or "". A second visit would meet its own lock."""

@@ -121,7 +121,7 @@ class Message:
 
 
 @dataclass(frozen=True, slots=True)
-class Watched:
+class TrackedProblem:
     """A problem that an outbox tracks for its receiver.
 
     alert: has an `ended_s` while the problem is gone.
@@ -148,7 +148,7 @@ class Outbox:
     """
 
     message: Message | None = None
-    watched: tuple[Watched, ...] = ()
+    watched: tuple[TrackedProblem, ...] = ()
     events: tuple[Notice, ...] = ()
     deploying: tuple[str, ...] = ()
     problems_s: float = 0.0

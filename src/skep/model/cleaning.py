@@ -43,7 +43,7 @@ class Keep(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class NeededImage:
     """A reference to an image that must not be removed, with the reason. `image` is any kind of reference."""
 
     image: str

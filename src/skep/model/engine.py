@@ -167,13 +167,13 @@ class Service:
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})
 """States of tasks that ended without being stopped."""
 
-ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned"})
+ENDED_STATES = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned"})
 """States of tasks that have ended in any way."""
 
-ALIVE = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
+ALIVE_STATES = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
 """States of a task in which it has, or may still get, a process on its node."""
 
-LIVE = frozenset({"running", "ready"})
+WANTED_STATES = frozenset({"running", "ready"})
 """Desired states of tasks that should run now or after the restart delay."""
 
 

@@ -21,10 +21,10 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     return f"; did you mean {spellings[close[0]]}?" if close else ""
 
 
-def leaves(error: BaseException) -> list[BaseException]:
+def leaf_errors(error: BaseException) -> list[BaseException]:
     """The errors in a group at any depth, or the error itself."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for inner in error.exceptions for leaf in leaves(inner)]
+        return [leaf for inner in error.exceptions for leaf in leaf_errors(inner)]
     return [error]
 
 

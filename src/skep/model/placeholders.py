@@ -49,7 +49,7 @@ def example(text: str) -> str:
     return filled(text, _EXAMPLES)
 
 
-def asked_for(text: str) -> frozenset[str]:
+def placeholders_in(text: str) -> frozenset[str]:
     """The names of the placeholders in a text."""
     return frozenset(part[1] for part in _PART.finditer(text) if part[1])
 

@@ -3,7 +3,7 @@
 A Swarm stops the tasks of a drained node before it starts their successors. A constraint that keeps a service off the
 node makes its update replace the replicas there, and no others, at the workload's pace (semantics.md N14).
 
-`leaving` adds the constraint and `returned` removes it. A label on the service records the nodes and the original
+`with_nodes_excluded` adds the constraint and `with_nodes_allowed` removes it. A label on the service records the nodes and the original
 UpdateConfig, so a move can be undone even after a crash. `skep.node_drain` sends the updates.
 """
 
@@ -46,14 +46,14 @@ A move would resume an update that was paused or rolled back, and erase the sign
 """
 
 
-def is_moved(service: Service, replicas: int) -> bool:
+def should_move_first(service: Service, replicas: int) -> bool:
     """Whether to move the service's `replicas` off a node with an update.
 
     That helps if the update is gentler than a drain, which stops all of them at once.
     """
     at_once = _pace(service.spec).get("Parallelism")
     is_gradual = isinstance(at_once, int) and 0 < at_once < replicas
-    return may_go_first(service) or (_is_movable(service) and is_gradual)
+    return may_start_first(service) or (_is_movable(service) and is_gradual)
 
 
 def is_paced(service: Service) -> bool:
@@ -61,7 +61,7 @@ def is_paced(service: Service) -> bool:
     return _is_movable(service) and bool(_pace(service.spec).get("Parallelism"))
 
 
-def may_go_first(service: Service) -> bool:
+def may_start_first(service: Service) -> bool:
     """Whether a replacement may start before the replica stops: the service is skep's, and updates start-first.
 
     A single replica that writes to a named volume or host path is excluded.
@@ -117,7 +117,7 @@ def written_mounts(service: Service) -> list[JsonObject]:
     return [mount for mount in mounts if not mount.get("ReadOnly") and mount.get("Type") != "tmpfs"]
 
 
-def nodes_left(spec: JsonObject) -> frozenset[str]:
+def excluded_nodes(spec: JsonObject) -> frozenset[str]:
     """The nodes that the replicas of a live service are kept off."""
     nodes = _recorded_move(spec).get("Nodes")
     if isinstance(nodes, Sequence) and not isinstance(nodes, str):
@@ -127,7 +127,7 @@ def nodes_left(spec: JsonObject) -> frozenset[str]:
 
 def halts_on_failure(spec: JsonObject) -> bool:
     """Whether the service is leaving a node, and Swarm pauses that move if a replacement fails."""
-    return bool(nodes_left(spec)) and object_at(spec, "UpdateConfig").get("FailureAction") == "pause"
+    return bool(excluded_nodes(spec)) and object_at(spec, "UpdateConfig").get("FailureAction") == "pause"
 
 
 def is_halted(service: Service) -> bool:
@@ -135,14 +135,14 @@ def is_halted(service: Service) -> bool:
     return service.update_state == "paused" and halts_on_failure(service.spec)
 
 
-def leaving(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> JsonObject:
+def with_nodes_excluded(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> JsonObject:
     """Return the spec that also keeps its replicas off these nodes.
 
     With `halt`, a failed replacement pauses the move. That helps only if the drain can be cancelled.
     """
     if not nodes:
         return spec
-    all_nodes = sorted(nodes_left(spec).union(nodes))
+    all_nodes = sorted(excluded_nodes(spec).union(nodes))
     own = _recorded_move(spec).get("UpdateConfig", spec.get("UpdateConfig"))
     update = {**_move_pace(spec, _pace(spec)), "FailureAction": "continue"}
     if halt:
@@ -154,9 +154,9 @@ def leaving(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> 
     return {**_constrained(spec, add=all_nodes), "UpdateConfig": update, "Labels": labels}
 
 
-def one_leaving(spec: JsonObject, node: str) -> JsonObject:
-    """Like `leaving` with `halt`, but Swarm replaces one replica and then waits."""
-    halting = leaving(spec, [node], halt=True)
+def with_one_replica_leaving(spec: JsonObject, node: str) -> JsonObject:
+    """Like `with_nodes_excluded` with `halt`, but Swarm replaces one replica and then waits."""
+    halting = with_nodes_excluded(spec, [node], halt=True)
     update = {**object_at(halting, "UpdateConfig"), "Parallelism": 1, "Delay": ALONE_DELAY_NS}
     return {**halting, "UpdateConfig": update}
 
@@ -172,16 +172,16 @@ def _move_pace(spec: JsonObject, own: JsonObject) -> JsonObject:
     return {**own, "Parallelism": 1, "Delay": PAUSE_NS}
 
 
-def returned(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
-    """Undo `leaving` for these nodes. The original UpdateConfig returns once no other node is excluded."""
-    gone = nodes_left(spec).intersection(nodes)
-    left = nodes_left(spec).difference(nodes)
+def with_nodes_allowed(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
+    """Undo `with_nodes_excluded` for these nodes. The original UpdateConfig returns once no other node is excluded."""
+    gone = excluded_nodes(spec).intersection(nodes)
+    left = excluded_nodes(spec).difference(nodes)
     if not gone:
         return spec
     bare = _constrained(spec, remove=[*gone, *left])
     labels = {name: value for name, value in object_at(spec, "Labels").items() if name != LEAVING_LABEL}
     own = {**bare, "UpdateConfig": _recorded_move(spec).get("UpdateConfig"), "Labels": labels}
-    return leaving(own, left, halt=halts_on_failure(spec))
+    return with_nodes_excluded(own, left, halt=halts_on_failure(spec))
 
 
 def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str] = ()) -> JsonObject:

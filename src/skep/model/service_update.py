@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 from skep.model.engine import Service, Task, is_global
 from skep.model.json import Json, JsonObject, object_at, value_at
-from skep.model.service_drain import is_updating, nodes_left
+from skep.model.service_drain import excluded_nodes, is_updating
 
 LOGIN_LABEL = "skep.login"
 """The service label with a keyed hash of this host's login, as last sent."""
@@ -60,7 +60,9 @@ class Update:
     login: str | None = field(repr=False)
 
 
-def guarded(live: Service, tasks: Sequence[Task], spec: JsonObject, login: Login, *, may_rerun: bool) -> Update | None:
+def safe_update(
+    live: Service, tasks: Sequence[Task], spec: JsonObject, login: Login, *, may_rerun: bool
+) -> Update | None:
     """The update that gives `live` this spec, or None if that could run a job again and `may_rerun` is not set."""
     is_job = live.job_iteration is not None
     changes_placement = _differ(live.spec, spec, "TaskTemplate", "Placement")
@@ -88,12 +90,12 @@ def wants_renewal(service: Service, tasks: Sequence[Task], login: Login) -> bool
     if not login.is_new_to(service) or is_updating(service) or has_completed(service, tasks):
         return False
     is_current = all((t.template, t.placement) == (service.template, service.placement) for t in tasks if t.runs)
-    return login.is_urgent or (is_current and not may_complete(service) and not nodes_left(service.spec))
+    return login.is_urgent or (is_current and not may_complete(service) and not excluded_nodes(service.spec))
 
 
 def may_disturb(service: Service, node: str) -> bool:
     """Whether `disturbs_others` can be true, so that the tasks are worth listing. A move that has begun goes on."""
-    return node not in nodes_left(service.spec) and (RENEWED_LABEL in service.labels or may_complete(service))
+    return node not in excluded_nodes(service.spec) and (RENEWED_LABEL in service.labels or may_complete(service))
 
 
 def disturbs_others(service: Service, tasks: Sequence[Task], node: str) -> bool:

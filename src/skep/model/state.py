@@ -436,7 +436,7 @@ class ActionFailure:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class SeenExits:
     """The exits already seen on a source, which must not be counted again (W30, W47).
 
     `members` are ID prefixes. `heard` is false until the source is listed in this generation; exits in that first list
@@ -467,7 +467,7 @@ class RolloutProgress:
 
 
 @dataclass(frozen=True, slots=True)
-class Setbacks:
+class RecentFailures:
     """The times of an object's last five failures on a source, oldest first, on the planner's clock (W34)."""
 
     source: str
@@ -493,8 +493,8 @@ class Ledger:
     completed: tuple[str, ...] = ()
     completed_of: str = ""
     progress: RolloutProgress | None = None
-    setbacks: tuple[Setbacks, ...] = ()
-    ended: tuple[Ended, ...] = ()
+    setbacks: tuple[RecentFailures, ...] = ()
+    ended: tuple[SeenExits, ...] = ()
 
 
 class ConditionType(StrEnum):

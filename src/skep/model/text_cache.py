@@ -15,7 +15,7 @@ ENTRY_BYTES = 100
 """Charged for each entry, so that short texts count too."""
 
 
-def recent(function: Callable[P, T]) -> Callable[P, T]:
+def cache_recent(function: Callable[P, T]) -> Callable[P, T]:
     """Cache the results, and start over when the arguments that are texts exceed RECENT_BYTES."""
     size = 0
 
@@ -47,9 +47,9 @@ def keep(text: bytes) -> Results:
     return _kept.setdefault(text, Results())
 
 
-def while_kept(function: Callable[Concatenate[bytes, P], T]) -> Callable[Concatenate[bytes, P], T]:
-    """Cache the results for a text while someone keeps it (`keep`). Other texts are cached as by `recent`."""
-    of_recent = recent(function)
+def cache_while_kept(function: Callable[Concatenate[bytes, P], T]) -> Callable[Concatenate[bytes, P], T]:
+    """Cache the results for a text while someone keeps it (`keep`). Other texts are cached as by `cache_recent`."""
+    of_recent = cache_recent(function)
 
     @wraps(function)
     def cached(text: bytes, /, *arguments: P.args, **named: P.kwargs) -> T:

@@ -113,7 +113,7 @@ class KeyView:
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListedViews:
     """A list of views with their observation ages (negative if never observed), which override `observed_age_s`.
 
     A view stays the same object while only its age changes. Two sequences avoid ten thousand pairs in each response,

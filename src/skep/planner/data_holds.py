@@ -40,7 +40,7 @@ def without_advice(observed: Observed) -> Observed:
     )
 
 
-def whereabouts(members: Iterable[Member], noun: str = "machine") -> str:
+def describe_held_volumes(members: Iterable[Member], noun: str = "machine") -> str:
     """Say where the data is: `machine m1 holds volume db_data; machine m2 holds volumes a, b`."""
     return "; ".join(
         f"{noun} {_name(member)} holds volume{'s' if len(member.volumes) > 1 else ''} {', '.join(member.volumes)}"
@@ -94,7 +94,7 @@ def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str
         f"To give the data up, run `skep volume rm {volume} --force`, or start without it on another node: "
         f"`skep volume pin {volume} NODE --force`"
     )
-    return ". ".join(filter(None, (whereabouts(members, noun), *ways)))
+    return ". ".join(filter(None, (describe_held_volumes(members, noun), *ways)))
 
 
 def _only(volumes: set[str]) -> str:

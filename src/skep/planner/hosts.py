@@ -20,7 +20,7 @@ from skep.model.views import EffectView
 from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import first_to_go, health_known
-from skep.planner.render.constraints import holds
+from skep.planner.render.constraints import node_meets
 
 LISTED = "listed"
 """The fingerprint of every host that its group lists. No change of a spec makes a host outdated."""
@@ -72,7 +72,9 @@ def evicted(node: Node, role: Role, labels: Mapping[str, str], services: Iterabl
     for service in services:
         constraints = map(str, list_at(service.spec, "TaskTemplate", "Placement", "Constraints"))
         if broken := [
-            constraint for constraint in constraints if holds(constraint, node) and not holds(constraint, after)
+            constraint
+            for constraint in constraints
+            if node_meets(constraint, node) and not node_meets(constraint, after)
         ]:
             yield f"{service.name} ({', '.join(broken)})"
 

@@ -167,7 +167,7 @@ class Census:
         return self._failures.get((subject, kind))
 
 
-def take(desired: Desired, observed: Observed, ledger: Ledger) -> Census:
+def take_census(desired: Desired, observed: Observed, ledger: Ledger) -> Census:
     """Classify the members. They are sorted by ID, so that no result depends on the listing order."""
     members = sorted(observed.members, key=lambda m: m.id)
     leaving_ids = {e.member for e in ledger.entries if e.kind in REMOVALS}
@@ -475,7 +475,7 @@ def _record_service_completion(desired: Desired, observed: Observed, ledger: Led
     return replace(ledger, completed=(), completed_of="")
 
 
-def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
+def without_completed_slots(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
     """Subtract a job's completed slots from the desired state.
 
     A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.

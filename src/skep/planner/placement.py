@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from zlib import crc32
 
 from skep.model.plan import ActionKind
-from skep.model.state import FEW_ENGINES, ActionFailure, Desired, Entry, Ledger, Member, Observed, Phase, Setbacks
+from skep.model.state import FEW_ENGINES, ActionFailure, Desired, Entry, Ledger, Member, Observed, Phase, RecentFailures
 from skep.planner.members import ENDED, Census, is_current, is_exit_count, is_settled
 
 TIMES_MAX = 5
@@ -36,14 +36,14 @@ def ended_on(before: Iterable[ActionFailure], after: Iterable[ActionFailure], by
 
 
 def record_setbacks(
-    known: Iterable[Setbacks], failed: Iterable[str], sources: Iterable[str], now_s: float
-) -> tuple[Setbacks, ...]:
+    known: Iterable[RecentFailures], failed: Iterable[str], sources: Iterable[str], now_s: float
+) -> tuple[RecentFailures, ...]:
     """Add a failure for each source in `failed`. Keep only the `sources` with recent failures."""
     times = {s.source: s.at_s for s in known}
     for source in failed:
         times[source] = (*times.get(source, ()), now_s)[-TIMES_MAX:]
     places = frozenset(sources)
-    kept = [Setbacks(s, at_s) for s, at_s in times.items() if s in places and now_s < at_s[-1] + WITHIN_S]
+    kept = [RecentFailures(s, at_s) for s, at_s in times.items() if s in places and now_s < at_s[-1] + WITHIN_S]
     return tuple(sorted(kept, key=lambda s: (-s.at_s[-1], s.source))[:SOURCES_MAX])
 
 

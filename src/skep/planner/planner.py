@@ -28,7 +28,7 @@ from skep.planner.members import (
     health_known,
     is_current,
     keep_order,
-    take,
+    take_census,
 )
 from skep.planner.placement import STREAK_FULL
 
@@ -51,7 +51,7 @@ def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> 
     if EVERYTHING in observed.silent:
         note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "the members could not be listed")
         return Plan(desired.key, desired.generation, (), (note,), CONVERGING_S)
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     draft = Draft(census, now_s)
     for step in _steps(desired):
         step(draft)
@@ -368,7 +368,7 @@ CONTAINER = "container"
 
 def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
     """The total effect on machines, or on containers of plain Engines. A plan has only the next steps."""
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     what = CONTAINER if desired.key.kind is Kind.WORKLOAD else MACHINE
     coming = len(census.creating)
     kept, surplus = _kept_and_surplus(census)
@@ -392,14 +392,14 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
 
 def held_machines(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
     """The machines that would be replaced or removed, if they held no pinned data."""
-    kept, surplus = _kept_and_surplus(take(desired, observed, ledger))
+    kept, surplus = _kept_and_surplus(take_census(desired, observed, ledger))
     outdated = [] if desired.paused or rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
     return [m for m in (*outdated, *surplus) if holds_data(desired, m)]
 
 
-def departing(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
+def departing_members(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
     """The machines or hosts that a group is removing, or will replace or remove once nothing holds it back."""
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     if desired.removed:
         return list(observed.members)
     if desired.hosts:

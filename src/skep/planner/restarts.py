@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from skep.model.plan import REMOVALS, ActionKind
-from skep.model.state import EVERYTHING, HEALTH, ActionFailure, Desired, Ended, Ledger, Life, Member, Observed
+from skep.model.state import EVERYTHING, HEALTH, ActionFailure, Desired, Ledger, Life, Member, Observed, SeenExits
 from skep.planner.members import ENDED, is_current, is_exit_count, is_settled, last_exited, number_of
 
 RESTART_CAP_S = 300.0
@@ -44,11 +44,11 @@ def _jittered(delay_s: float, unit: float) -> float:
 ID_CHARS = 12
 """The stored length of a container's ID: Docker's short ID. 10,000 take 150 KiB of a 512 KiB record."""
 
-UNSEEN = (Ended(EVERYTHING, heard=False),)
+UNSEEN = (SeenExits(EVERYTHING, heard=False),)
 """The value of `Ledger.ended` before a generation's first observation."""
 
 
-def is_new_exit(known: Iterable[Ended], member: Member) -> bool:
+def is_new_exit(known: Iterable[SeenExits], member: Member) -> bool:
     """Whether this exit happened in the current generation and was not seen before."""
     by_source = {e.source: e for e in known}
     before = by_source.get(member.source)
@@ -57,7 +57,7 @@ def is_new_exit(known: Iterable[Ended], member: Member) -> bool:
     return before.heard and member.id[:ID_CHARS] not in before.members
 
 
-def record_seen_exits(known: Iterable[Ended], observed: Observed) -> tuple[Ended, ...]:
+def record_seen_exits(known: Iterable[SeenExits], observed: Observed) -> tuple[SeenExits, ...]:
     """The exits known after this observation. An unreachable source keeps its entries."""
     by_source = {e.source: e for e in known}
     is_new = by_source.pop(EVERYTHING, None) is not None
@@ -67,10 +67,10 @@ def record_seen_exits(known: Iterable[Ended], observed: Observed) -> tuple[Ended
     for source in sorted(dead.keys() | by_source.keys() | (away if is_new else frozenset())):
         members = dead.get(source, set())
         if source not in away:
-            found.append(Ended(source, tuple(sorted(members))))
+            found.append(SeenExits(source, tuple(sorted(members))))
             continue
-        before = by_source.get(source, Ended(source, heard=not is_new))
-        found.append(Ended(source, tuple(sorted(members.union(before.members))), before.heard))
+        before = by_source.get(source, SeenExits(source, heard=not is_new))
+        found.append(SeenExits(source, tuple(sorted(members.union(before.members))), before.heard))
     return tuple(e for e in found if e.members or not e.heard)
 
 

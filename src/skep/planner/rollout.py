@@ -18,7 +18,7 @@ from skep.planner.members import (
     is_cut_off,
     is_exit_count,
     proven_s,
-    take,
+    take_census,
 )
 from skep.planner.probation import is_rolling_out, probation_s
 
@@ -196,7 +196,7 @@ def why_failed(desired: Desired, observed: Observed, ledger: Ledger, now_s: floa
         return ""
     if progress is None or progress.complete or progress.generation != desired.generation:
         return ""
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     return _refused(census) or _too_many(census, progress) or _late(census, progress, now_s)
 
 

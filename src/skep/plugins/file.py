@@ -22,7 +22,7 @@ from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableErr
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import fields, first_value, go_escape, go_string, object_of, written
 from skep.specs.json_reader import raw, read_json
@@ -108,7 +108,7 @@ def _attachments(attachments: tuple[Attachment, ...], newline: str) -> str:
     return _wrapped("[", items, "]", newline) if attachments else "null"
 
 
-@recent
+@cache_recent
 def _indent_json(text: str, newline: str) -> str:
     """Indent the user's JSON. Empty objects and lists stay on one line."""
     parts: list[str] = []
@@ -425,7 +425,7 @@ def _is_leftover(entry: os.DirEntry[str]) -> bool:
     return status.st_uid == os.geteuid() and status.st_mtime < time.time() - LEFTOVER_S
 
 
-@recent
+@cache_recent
 def _properties(properties: RawJson) -> str:
     """Return the properties as compact JSON. Any object or null is valid, as in InfraKit.
 

@@ -78,12 +78,12 @@ def _missing(name: str, kind: str, plugins: Mapping[str, object]) -> NotFoundErr
 class UnavailableInstances:
     """Placeholder for an instance plugin that cannot work on this host. Its errors give the reason.
 
-    It lists no machines. With `out_of_sight`, machines may exist, so listing fails too.
+    It lists no machines. With `may_have_machines`, machines may exist, so listing fails too.
     """
 
-    def __init__(self, why: str, *, out_of_sight: bool = False) -> None:
+    def __init__(self, why: str, *, may_have_machines: bool = False) -> None:
         self._why = why
-        self._out_of_sight = out_of_sight
+        self._may_have_machines = may_have_machines
 
     async def stays_on_host(self) -> bool:
         return True
@@ -98,7 +98,7 @@ class UnavailableInstances:
         raise RejectedError(self._why)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        if self._out_of_sight:
+        if self._may_have_machines:
             raise UnavailableError(self._why)
         return ()
 

@@ -20,7 +20,7 @@ from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock
 from skep.specs.schema import Properties
@@ -249,7 +249,7 @@ class _Watcher:
                 wait.cancel()
 
 
-@recent
+@cache_recent
 def _parse(properties: RawJson) -> SimulatorProperties:
     return read(properties, SimulatorProperties)
 

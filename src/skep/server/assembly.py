@@ -170,7 +170,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
     clusters = ClusterRegistry(access.store, engines, clock, wakeups.cluster_changed, static)
     # Shared, so that machines that boot together need only one pull or build.
     images = NodeImages(engines.engine(host.endpoint), settings.pull_timeout_s) if host.endpoint else None
-    docker: InstancePlugin = UnavailableInstances(str(host.error), out_of_sight=images is None)
+    docker: InstancePlugin = UnavailableInstances(str(host.error), may_have_machines=images is None)
     if images and not host.error:
         docker = docker_instances(settings, host, engines, images)
     instances = builtin.instances(docker, file_instances(settings), ssh, engines, clock, is_installed=is_installed)

@@ -34,7 +34,7 @@ from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
 from skep.model.engine import ClusterKind, StaticCluster
-from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError, leaves
+from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError, leaf_errors
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.maintenance import Maintenance
@@ -84,7 +84,7 @@ def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_w
         while asyncio.run(_serve(settings, state_dir_with)):
             log.info("restarting")
     except Exception as error:
-        for leaf in leaves(error):
+        for leaf in leaf_errors(error):
             if not isinstance(leaf, SkepError):
                 log.error("stopped after an unexpected error", exc_info=leaf)  # a second run may not repeat it
         raise
@@ -415,21 +415,21 @@ async def _remove_services(engine: Engine, controller: str) -> list[str]:
 # new ones, so tens of thousands of young objects can pile up. `collect_while_busy` collects them ten times a second
 # while the process is busy.
 
-WHOLE_EVERY_S = 3600.0
+UNFREEZE_EVERY_S = 3600.0
 """The interval between collections of all objects. One takes a second with ten thousand workloads, and milliseconds
 with a hundred.
 """
 
 
 class Freezer:
-    """Freezes the survivors of each full collection, and unfreezes everything once in WHOLE_EVERY_S.
+    """Freezes the survivors of each full collection, and unfreezes everything once in UNFREEZE_EVERY_S.
 
     It is a callback of the collector (`gc.callbacks`). `now_s` is monotonic.
     """
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._unfreeze_at_s = now_s() + WHOLE_EVERY_S
+        self._unfreeze_at_s = now_s() + UNFREEZE_EVERY_S
 
     def __call__(self, phase: str, info: Mapping[str, int]) -> None:
         if phase != "stop" or info["generation"] != 2:
@@ -437,7 +437,7 @@ class Freezer:
         if self._now_s() < self._unfreeze_at_s:
             gc.freeze()
             return
-        self._unfreeze_at_s = self._now_s() + WHOLE_EVERY_S
+        self._unfreeze_at_s = self._now_s() + UNFREEZE_EVERY_S
         gc.unfreeze()
 
 

@@ -14,7 +14,7 @@ import click
 
 from skep import __version__
 from skep.model.engine import TlsFiles
-from skep.model.errors import Fault, InvalidError, SkepError, leaves
+from skep.model.errors import Fault, InvalidError, SkepError, leaf_errors
 from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, CREATING_MEMBERS, REMOVING_MEMBERS, SPEC_ACCEPTED
 from skep.model.spec import Kind
 from skep.server.daemon import serve
@@ -161,7 +161,7 @@ def main(addr: str, swarm_manager: str, tlscacert: str, tlscert: str, tlskey: st
         log.info(STARTING, version=__version__)
         serve(settings, reference_words, "SKEP_STATE_DIR")
     except* SkepError as group:
-        for text in (line for error in leaves(group) for line in str(error).splitlines()):
+        for text in (line for error in leaf_errors(group) for line in str(error).splitlines()):
             click.echo(f"swarm-cluster-state-manager: {text}", err=True)
         raise SystemExit(1) from None
 

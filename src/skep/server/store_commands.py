@@ -79,7 +79,7 @@ async def leading(store: SharedStore, location: StoreLocation, command: str) -> 
         await asyncio.wait([running])
 
 
-async def _open_exclusively(settings: Settings, stack: AsyncExitStack, command: str) -> copy.End:
+async def _open_exclusively(settings: Settings, stack: AsyncExitStack, command: str) -> copy.NamedStore:
     """Open the store of the settings, and keep servers away from it until `stack` closes."""
     location = settings.store
     store: Store
@@ -92,7 +92,7 @@ async def _open_exclusively(settings: Settings, stack: AsyncExitStack, command: 
     else:
         shared = open_shared(settings, stack)
         store = TermStore(shared, await stack.enter_async_context(leading(shared, location, command)))
-    return copy.End(str(location), store, partial(_read, settings))
+    return copy.NamedStore(str(location), store, partial(_read, settings))
 
 
 async def _read(settings: Settings) -> copy.Documents:
@@ -109,7 +109,7 @@ async def _read(settings: Settings) -> copy.Documents:
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
+class MoveResult:
     """The result of a copy. `homes` maps the names of servers to the groups that live on their hosts."""
 
     source: str
@@ -120,7 +120,7 @@ class Moved:
     homes: dict[str, list[str]]
 
 
-def copy_store(settings: Settings, source: str, target: str, *, force: bool = False) -> Moved:
+def copy_store(settings: Settings, source: str, target: str, *, force: bool = False) -> MoveResult:
     """Move the state to another store. `settings` supply the TLS files, the key and the clusters."""
     configure("error", settings.log_format)
     source_settings = _with_store(settings, source, "FROM")
@@ -158,7 +158,7 @@ def _home_of(settings: Settings, source: StoreLocation) -> Path:
     return path.parent if path.name == backup.STORE and source != settings.store else settings.state_dir
 
 
-async def _copy_store(source: Settings, target: Settings, home: Path, force: bool) -> Moved:
+async def _copy_store(source: Settings, target: Settings, home: Path, force: bool) -> MoveResult:
     is_from_file = source.store.kind == "sqlite"
     is_shared = target.store.kind != "sqlite"
     _check_target(source.store, target.store)
@@ -175,7 +175,7 @@ async def _copy_store(source: Settings, target: Settings, home: Path, force: boo
             origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
         )
     homes = _groups_by_home(documents, source.server_name if is_from_file else "")
-    return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents), is_shared, homes)
+    return MoveResult(origin.name, destination.name, copy.count_specs(documents), len(documents), is_shared, homes)
 
 
 def _has_groups(documents: copy.Documents) -> bool:
@@ -217,7 +217,7 @@ def _host(settings: Settings, home: Path) -> Host:
 # --- skep backup and skep restore
 
 
-def back_up(settings: Settings, target: Path) -> backup.Copied:
+def back_up(settings: Settings, target: Path) -> backup.BackupResult:
     """Back up the store, and the files of this server's state directory. Servers may be running."""
     configure("error", settings.log_format)
     if settings.store.kind == "sqlite":
@@ -227,7 +227,7 @@ def back_up(settings: Settings, target: Path) -> backup.Copied:
     return backup.back_up(settings.state_dir, target, documents)
 
 
-def restore(settings: Settings, source: Path, *, force: bool = False) -> backup.Copied:
+def restore(settings: Settings, source: Path, *, force: bool = False) -> backup.BackupResult:
     """Restore a backup into the store, and its files into this server's state directory."""
     configure("error", settings.log_format)
     if settings.store.kind == "sqlite":
@@ -235,7 +235,7 @@ def restore(settings: Settings, source: Path, *, force: bool = False) -> backup.
     return asyncio.run(_restore_shared(settings, source, force))
 
 
-async def _restore_shared(settings: Settings, source: Path, force: bool) -> backup.Copied:
+async def _restore_shared(settings: Settings, source: Path, force: bool) -> backup.BackupResult:
     async with AsyncExitStack() as stack:
         lock_state_dir(settings, stack)
         documents, files = backup.unpack(source, settings.state_dir)
@@ -248,7 +248,7 @@ async def _restore_shared(settings: Settings, source: Path, force: bool) -> back
             ]
         written = backup.write_files(settings.state_dir, files, overwrite=force)
         await target.store.delete(CLOSED_PATH)
-    return backup.Copied(settings.state_dir, copy.count_specs(documents), written)
+    return backup.BackupResult(settings.state_dir, copy.count_specs(documents), written)
 
 
 # --- skep down

@@ -8,7 +8,7 @@ from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Device, Gpus
 from skep.specs.schema import After, Before, Properties
-from skep.specs.validation import twice, validated_by
+from skep.specs.validation import duplicate_faults, validated_by
 
 PERMISSIONS = "rwm"
 """Docker's default: read, write and mknod."""
@@ -118,8 +118,8 @@ class GpusPart(Properties):
         named = bool(given.get("DeviceIDs"))
         if counted == named:
             yield Fault("takes only one of Count and DeviceIDs" if counted else "needs Count or DeviceIDs")
-        yield from twice(given, "DeviceIDs")
-        yield from twice(given, "Capabilities")
+        yield from duplicate_faults(given, "DeviceIDs")
+        yield from duplicate_faults(given, "Capabilities")
 
     def spec(self) -> Gpus:
         return Gpus(self.count or 0, self.device_ids, self.driver, self.capabilities)

@@ -12,7 +12,7 @@ from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, 
 from skep.specs.maintenance_policy import MaintenancePart
 from skep.specs.schema import Properties
 from skep.specs.short_forms import name_fault
-from skep.specs.validation import COUNT_MAX, Image, Name, RawProperties, twice, validated_by
+from skep.specs.validation import COUNT_MAX, Image, Name, RawProperties, duplicate_faults, validated_by
 from skep.specs.workload import amount_of, both_zero
 
 _LOGICAL_ID = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9._:]*")
@@ -50,7 +50,7 @@ class AllocationPart(Properties):
             yield Fault("takes only one of Size and LogicalIDs")
         if not ids and "Size" not in given:
             yield Fault("needs Size or LogicalIDs")
-        yield from twice(given, "LogicalIDs")
+        yield from duplicate_faults(given, "LogicalIDs")
 
 
 class PluginPart(Properties):
@@ -83,7 +83,7 @@ class GroupPart(Properties):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        yield from twice(given, "Images")
+        yield from duplicate_faults(given, "Images")
         allocation = given.get("Allocation")
         updating = given.get("Updating")
         has_logical_ids = isinstance(allocation, Mapping) and allocation.get("LogicalIDs")

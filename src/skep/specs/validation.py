@@ -178,7 +178,9 @@ def schedule_faults(given: Mapping[str, object], field: str = "Schedule") -> Ite
         yield Fault(message, field)
 
 
-def twice(given: Mapping[str, object], field: str, values: Iterable[object] | None = None) -> Iterator[Fault]:
+def duplicate_faults(
+    given: Mapping[str, object], field: str, values: Iterable[object] | None = None
+) -> Iterator[Fault]:
     """A fault for each duplicate in a list field. Compares `values` if given, otherwise the items."""
     items = given.get(field)
     compared = items if values is None else tuple(values)

@@ -75,11 +75,11 @@ from skep.specs.validation import (
     Image,
     Name,
     Zone,
+    duplicate_faults,
     duration_s,
     objects,
     schedule_faults,
     size_bytes,
-    twice,
     validated_by,
 )
 
@@ -618,16 +618,18 @@ class WorkloadDocument(Properties, kw_only=True):
             yield from faults_of_jobs(given.get("Updating"), policy)
         yield from _volume_name_faults(given)
         yield from _unset_env_faults(given)
-        yield from twice(given, "Ports", map(_published, objects(given, "Ports")))
-        yield from twice(given, "Mounts", [item.get("Target") for item in objects(given, "Mounts")])
-        yield from twice(
+        yield from duplicate_faults(given, "Ports", map(_published, objects(given, "Ports")))
+        yield from duplicate_faults(given, "Mounts", [item.get("Target") for item in objects(given, "Mounts")])
+        yield from duplicate_faults(
             given, "Devices", [item.get("Target") or item.get("Source") for item in objects(given, "Devices")]
         )
-        yield from twice(given, "Networks", [item.get("Name") for item in objects(given, "Networks")])
-        yield from twice(given, "Spread")
-        yield from twice(given, "Constraints")
+        yield from duplicate_faults(given, "Networks", [item.get("Name") for item in objects(given, "Networks")])
+        yield from duplicate_faults(given, "Spread")
+        yield from duplicate_faults(given, "Constraints")
         for field in ("Secrets", "Configs"):
-            yield from twice(given, field, [item.get("Target") or item.get("Source") for item in objects(given, field)])
+            yield from duplicate_faults(
+                given, field, [item.get("Target") or item.get("Source") for item in objects(given, field)]
+            )
         yield from _resource_faults(given.get("Resources"))
 
     def spec(self) -> WorkloadSpec:

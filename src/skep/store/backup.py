@@ -35,7 +35,7 @@ Files = Sequence[tuple[str, int, bytes]]
 
 
 @dataclass(frozen=True, slots=True)
-class Copied:
+class BackupResult:
     """The result of a backup or restore: its destination, and the number of specs and other files."""
 
     path: Path
@@ -43,7 +43,7 @@ class Copied:
     files: int
 
 
-def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None = None) -> Copied:
+def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None = None) -> BackupResult:
     """Write a consistent copy of the state directory to `target` (0600), even while a server uses it.
 
     `store` is the SQLite file if it is elsewhere, or the documents of a shared store. Raises NotFoundError if there is
@@ -67,7 +67,7 @@ def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None
             put_in_place(draft, target)
         finally:
             draft.unlink(missing_ok=True)
-    return Copied(target, specs, files)
+    return BackupResult(target, specs, files)
 
 
 def _in_memory(documents: Mapping[str, bytes]) -> apsw.Connection:
@@ -80,7 +80,7 @@ def _in_memory(documents: Mapping[str, bytes]) -> apsw.Connection:
     return connection
 
 
-def restore(source: Path, folder: Path, store: Path | None = None, *, force: bool = False) -> Copied:
+def restore(source: Path, folder: Path, store: Path | None = None, *, force: bool = False) -> BackupResult:
     """Restore a backup into a state directory. `force` overwrites existing state, but keeps the machines' folders.
 
     `store` is the SQLite file if it is elsewhere. Raises RefusedError and changes nothing if the directory is in use or
@@ -109,7 +109,7 @@ def restore(source: Path, folder: Path, store: Path | None = None, *, force: boo
         for suffix in ("-wal", "-shm"):
             store.with_name(store.name + suffix).unlink(missing_ok=True)
         put_in_place(draft, store)
-    return Copied(folder, specs, len(files))
+    return BackupResult(folder, specs, len(files))
 
 
 def unpack(source: Path, folder: Path) -> tuple[dict[str, bytes], Files]:

@@ -24,7 +24,7 @@ _NO_STATE = ("secret/", "event/", "overview/", "servers/", SWARMS_PATH)
 
 
 @dataclass(frozen=True, slots=True)
-class End:
+class NamedStore:
     """The source or target of a copy. `reread` returns its documents without using the caches of `store`."""
 
     name: str
@@ -49,7 +49,7 @@ def require_state(name: str, documents: Documents) -> None:
 
 
 async def move(
-    source: End, target: End, additions: Callable[[Collection[str]], Documents], *, force: bool = False
+    source: NamedStore, target: NamedStore, additions: Callable[[Collection[str]], Documents], *, force: bool = False
 ) -> Documents:
     """Copy the source, close it, and return the target's documents. `additions` maps the paths to further documents.
 
@@ -71,7 +71,7 @@ async def move(
     return documents
 
 
-async def fill(target: End, documents: Documents, origin: str, *, force: bool = False) -> None:
+async def fill(target: NamedStore, documents: Documents, origin: str, *, force: bool = False) -> None:
     """Replace the target's documents and verify them. The target stays closed until CLOSED_PATH is deleted."""
     existing = await documents_of(target.store)
     closed = _decode_marker(existing.get(CLOSED_PATH))
@@ -110,7 +110,7 @@ async def write_all(store: Store, changes: Mapping[str, bytes | None]) -> None:
                 raise outcome
 
 
-async def _read_marker(end: End) -> bytes | None:
+async def _read_marker(end: NamedStore) -> bytes | None:
     stored = await end.store.get(CLOSED_PATH)
     return stored.value if stored else None
 

@@ -33,7 +33,7 @@ from skep.model.sets import StoredStackTransfers
 from skep.model.source import SourceRecord
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import ActionFailure, AdoptedContainers, ClusterState, Event, Record, Revision, ServiceImage
-from skep.model.text_cache import while_kept
+from skep.model.text_cache import cache_while_kept
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
 from skep.model.urls import UrlRecord
@@ -129,7 +129,7 @@ _STORED_IF_SET = ("stopped", "restarted", "delivery")
 
 
 @dataclass(frozen=True, slots=True)
-class Followed:
+class RecordRevisions:
     """The revision fields of a `Record`, to read them without decoding the rest."""
 
     begun: int = 0
@@ -156,7 +156,7 @@ class _Fields:
 D = TypeVar("D", SpecDocument, Record)
 
 
-@while_kept
+@cache_while_kept
 def spec_of(document: bytes) -> Spec:
     """Parse canonical text. Cached while the catalog has the text, because every reconcile needs its spec."""
     return from_json(document)
@@ -170,7 +170,7 @@ class _Placed:
     StackService: "_Placed | None" = None
 
 
-@while_kept
+@cache_while_kept
 def cluster_named_in(document: bytes) -> str:
     """The `Cluster` in the canonical text of a workload or stack, without parsing the rest."""
     placed = msgspec.json.decode(document, type=_Placed)

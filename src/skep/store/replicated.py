@@ -288,11 +288,11 @@ class ReplicatedStore(Generic[P]):
         except ConflictError:
             return False
         except UnavailableError as error:
-            return await self._settle(head, draft.changes, error)
+            return await self._resolve_unknown_outcome(head, draft.changes, error)
         self._apply(Update(position, head, draft.changes))
         return True
 
-    async def _settle(self, head: Head, changes: Changes, error: UnavailableError) -> bool:
+    async def _resolve_unknown_outcome(self, head: Head, changes: Changes, error: UnavailableError) -> bool:
         """Find out whether a commit without a response has succeeded, and resend it until one commit has."""
         base = self._head
         for _ in range(RESENDS):

@@ -22,7 +22,7 @@ from skep.api.listeners.tls import (
     HANDSHAKES_MAX,
     HOSTS_MAX,
     Certificates,
-    Refusals,
+    RefusalLog,
     ServerFiles,
     handshake_fault,
     server_context,
@@ -320,23 +320,23 @@ def test_the_same_refusal_is_told_again_after_a_minute_with_how_many_came_meanwh
     told: list[dict[str, object]],
 ) -> None:
     now = [0.0]
-    log = Refusals(lambda: now[0])
+    log = RefusalLog(lambda: now[0])
     for at_s in (0.0, 1.0, 59.0, 60.0, 61.0):
         now[0] = at_s
-        log.tell("10.0.0.1", "10.0.0.1:5", "x")
+        log.log_refusal("10.0.0.1", "10.0.0.1:5", "x")
     assert [line.get("meanwhile") for line in refusals(told)] == [None, 2]
-    log.tell("10.0.0.1", "10.0.0.1:5", "y")
-    log.tell("10.0.0.2", "10.0.0.2:5", "x")
+    log.log_refusal("10.0.0.1", "10.0.0.1:5", "y")
+    log.log_refusal("10.0.0.2", "10.0.0.2:5", "x")
     assert len(refusals(told)) == 4
 
 
 def test_many_addresses_do_not_make_the_log_grow_in_memory(told: list[dict[str, object]]) -> None:
-    log = Refusals(lambda: 0.0)
+    log = RefusalLog(lambda: 0.0)
     for number in range(HOSTS_MAX + 1):
-        log.tell(str(number), f"{number}:1", "x")
-    log.tell("1", "1:1", "x")
+        log.log_refusal(str(number), f"{number}:1", "x")
+    log.log_refusal("1", "1:1", "x")
     assert len(refusals(told)) == HOSTS_MAX + 1
-    log.tell("0", "0:1", "x")
+    log.log_refusal("0", "0:1", "x")
     assert len(refusals(told)) == HOSTS_MAX + 2
 
 
@@ -402,7 +402,7 @@ def replace_ca(server: TlsRunning) -> Pair:
 
 
 def test_a_replaced_ca_ends_a_kept_connection_before_its_next_request(tmp_path: Path, front: FrontDouble) -> None:
-    with tls_running(front, tmp_path, look_every_s=3600) as server:
+    with tls_running(front, tmp_path, reload_interval_s=3600) as server:
         stolen = Kept(server, server.authority.issue(Subject("eve")))
         assert stolen.ask(*SCALE) == 200
         after = replace_ca(server)

@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Any
 
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.controller.status.overview.feed import CHANGES_KEPT, Feed, Item
 from skep.model.overview import NodeState, NodeSummary, Overview, OverviewChange, ReplicaState, ReplicaSummary
 from tests.api.front_double import FrontDouble
@@ -41,7 +41,9 @@ def stream(server: Running, last_id: str = "") -> Iterator[Iterator[tuple[str, A
 def test_the_snapshot_matches_its_schema(server: Running, front: FrontDouble) -> None:
     server.run(change(front.feed, [], MANY[:1500]))
     server.run(change(front.feed, [], [NodeSummary("n", "n", NodeState.READY)], "nodes"))
-    expected = answer(Overview).model_validate(front.feed.since("", 100.0)).model_dump(mode="json", by_alias=True)
+    expected = (
+        response_schema(Overview).model_validate(front.feed.since("", 100.0)).model_dump(mode="json", by_alias=True)
+    )
     assert server.request("GET", "/v1/overview") == (200, expected)
 
 

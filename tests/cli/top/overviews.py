@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.model.overview import (
     Attention,
     ClusterSummary,
@@ -92,7 +92,7 @@ UNMANAGED = (
 
 def as_json(view: object) -> Any:
     """The view as the API sends it."""
-    return answer(type(view)).model_validate(view).model_dump(mode="json", by_alias=True)
+    return response_schema(type(view)).model_validate(view).model_dump(mode="json", by_alias=True)
 
 
 def change(**lists: Any) -> OverviewChange:

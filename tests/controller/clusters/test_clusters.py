@@ -299,12 +299,12 @@ def test_a_group_that_was_just_applied_makes_the_empty_name_ambiguous_at_once() 
 def test_a_cluster_stands_while_it_has_a_document() -> None:
     async def body(town: Town, machines: list[Machine]) -> None:
         await town.book.claim_bootstrap("managers", "a")
-        assert town.book.standing() == {"prod", "managers"}
+        assert town.book.existing_names() == {"prod", "managers"}
         again = ClusterRegistry(town.store, town.world.engines, town.clock, town.changed.append, town.static)
         await again.begin(await town.store.acquire("next"))
-        assert again.standing() == {"prod", "managers"}
+        assert again.existing_names() == {"prod", "managers"}
         await again.forget("managers")
-        assert again.standing() == {"prod"}
+        assert again.existing_names() == {"prod"}
 
     in_prod(body)
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from skep.controller.clusters.static import PATIENCE_S, PROBE_S, TRUST_S
+from skep.controller.clusters.static import PROBE_S, PROBE_WAIT_S, TRUST_S
 from skep.model.engine import ClusterKind, EngineInfo
 from skep.model.errors import NotFoundError
 from tests.controller.engine_place import CLASSIC, FIVE, GONE, MANAGER, NO_QUORUM, PLAIN, WORKER, Place, in_place, info
@@ -151,7 +151,7 @@ def test_an_engine_that_hangs_delays_the_others_once_and_only_a_little() -> None
         place.answers[FIVE[0]] = None
         began_s = place.clock.monotonic_s()
         first = await place.snapshot()
-        assert place.clock.monotonic_s() - began_s == PATIENCE_S
+        assert place.clock.monotonic_s() - began_s == PROBE_WAIT_S
         assert [e.answers for e in first.engines] == [False, True, True, True, True]
         await place.clock.sleep(30.0)
         for _ in range(100):
@@ -173,7 +173,7 @@ def test_a_question_that_is_late_already_is_waited_for_by_nobody() -> None:
         began_s = place.clock.monotonic_s()
         for _ in range(3):
             await place.snapshot()
-        assert place.clock.monotonic_s() - began_s == pytest.approx(PATIENCE_S)
+        assert place.clock.monotonic_s() - began_s == pytest.approx(PROBE_WAIT_S)
         assert place.asked[FIVE[0]] == 2
 
     in_place(lambda: Place(*FIVE), body)

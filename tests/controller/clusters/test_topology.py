@@ -49,7 +49,7 @@ def test_who_names_none_of_two_is_where_it_was_made_and_a_workload_is_there_in_a
         desk = Desk()
         await desk.apply(managers(1), group("others", {"LogicalIDs": ["10.9.1.1"]}, "manager"), document)
         world = await desk.catalog.list()
-        topology = Topology(desk.plugins, desk.clusters.standing, lambda key: "" if key in FORMING else made_in)
+        topology = Topology(desk.plugins, desk.clusters.existing_names, lambda key: "" if key in FORMING else made_in)
         [found] = [p for p in topology.places(world) if p.key not in FORMING]
         return found.cluster, found.unclear
 
@@ -60,7 +60,7 @@ def test_a_group_is_where_its_spec_says_whatever_was_there_before() -> None:
     async def main() -> str:
         desk = Desk()
         await desk.apply(managers(1), elsewhere(workers(1), "others"))
-        topology = Topology(desk.plugins, desk.clusters.standing, lambda key: "managers")
+        topology = Topology(desk.plugins, desk.clusters.existing_names, lambda key: "managers")
         [place] = [p for p in topology.places(await desk.catalog.list()) if p.role is Role.WORKER]
         return place.cluster
 

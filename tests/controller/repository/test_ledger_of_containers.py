@@ -17,8 +17,8 @@ from skep.model.state import (
     Limits,
     Member,
     Phase,
+    RecentFailures,
     Record,
-    Setbacks,
 )
 from skep.planner.restarts import RESTART_CAP_S
 from skep.store.documents import decode_record, encode_record
@@ -375,14 +375,16 @@ CREATED = there("1", life=Life.STOPPED, healthy=False)
 )
 def test_w34_what_is_held_against_a_source(what: str, before: Ledger, seen: Observation, counted: list[str]) -> None:
     settled = after(before, seen)
-    assert settled.setbacks == tuple(Setbacks(source, (NOW_S,)) for source in counted)
+    assert settled.setbacks == tuple(RecentFailures(source, (NOW_S,)) for source in counted)
     assert after(settled, replace(seen, outcomes={}), NOW_S + 1).setbacks == settled.setbacks
 
 
 def test_w34_the_last_five_are_remembered_and_nothing_that_is_older_than_five_minutes() -> None:
-    known = replace(books(), setbacks=(Setbacks("a", (1.0, 2.0, 3.0, 4.0, 5.0)), Setbacks("b", (-199.6, -199.5))))
+    known = replace(
+        books(), setbacks=(RecentFailures("a", (1.0, 2.0, 3.0, 4.0, 5.0)), RecentFailures("b", (-199.6, -199.5)))
+    )
     seen = after(known, look(dead("1")))
-    assert seen.setbacks == (Setbacks("a", (2.0, 3.0, 4.0, 5.0, NOW_S)),)
+    assert seen.setbacks == (RecentFailures("a", (2.0, 3.0, 4.0, 5.0, NOW_S)),)
     assert after(known, look(), NOW_S - 1).setbacks == known.setbacks
 
 
@@ -394,13 +396,13 @@ def test_w34_a_new_generation_has_failed_nowhere() -> None:
 
 def test_w34_no_more_sources_are_remembered_than_a_record_holds() -> None:
     many = tuple(f"e{n}" for n in range(600))
-    known = tuple(Setbacks(source, (float(n) / 10,)) for n, source in enumerate(many))
+    known = tuple(RecentFailures(source, (float(n) / 10,)) for n, source in enumerate(many))
     kept = after(replace(books(), setbacks=known), look(desired=replace(WEB, sources=many))).setbacks
     assert kept == known[:99:-1]
 
 
 def test_w34_a_source_on_which_members_fail_is_no_better_for_a_creation_that_is_never_answered() -> None:
     known = replace(
-        books(made("1"), failures=(FIVE_TRIES,)), setbacks=(Setbacks("b", (96.0, 97.0, 98.0, 99.0, 100.0)),)
+        books(made("1"), failures=(FIVE_TRIES,)), setbacks=(RecentFailures("b", (96.0, 97.0, 98.0, 99.0, 100.0)),)
     )
     assert len(after(known, look()).entries) == 1

@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.repository.ledger import Outcome, forgive, settle
 from skep.model.errors import NoImageError
-from skep.model.state import Ended, Entry, Record
+from skep.model.state import Entry, Record, SeenExits
 from skep.planner.restarts import RESTART_CAP_S
 from skep.store.documents import decode_record, encode_record
 from tests.controller.repository.test_ledger_of_containers import (
@@ -56,7 +56,7 @@ def test_w38_an_end_that_is_counted_no_more_is_no_news_when_its_slot_is_vacated(
     """Its slot was well for the whole window; also after a restart of skep, which knows its record alone."""
     counted = after(books(), look(dead("1")))
     well = after(counted, look(dead("1"), there("1", well_s=60.0)))
-    assert (well.failures, well.ended) == ((), (Ended("a", ("d1",)),))
+    assert (well.failures, well.ended) == ((), (SeenExits("a", ("d1",)),))
     again = decode_record(encode_record(Record(WEB.key, ledger=well), 100.0, 5000.0), 7.0, 5010.0, RESTART_CAP_S)
     assert after(again.ledger, look(dead("1"))).failures == ()
 

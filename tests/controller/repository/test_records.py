@@ -31,12 +31,12 @@ async def test_of_a_question_about_a_key_nothing_is_kept() -> None:
     """Only a turn reads what it is going to write; a name that people made up is forgotten."""
     store = MemoryStore()
     records = await begun(store)
-    assert await records.glance(WORKERS) == Record(WORKERS)
+    assert await records.peek(WORKERS) == Record(WORKERS)
     with pytest.raises(ConflictError, match="since it was read"):
         await records.write(Record(WORKERS, 3))
     await records.read(WORKERS)
     await records.write(Record(WORKERS, 3))
-    assert await records.glance(WORKERS) == await (await begun(store)).glance(WORKERS) == Record(WORKERS, 3)
+    assert await records.peek(WORKERS) == await (await begun(store)).peek(WORKERS) == Record(WORKERS, 3)
 
 
 async def test_a_record_that_did_not_change_is_not_written() -> None:
@@ -241,7 +241,7 @@ async def test_a_broken_record_is_begun_anew_when_its_key_is_asked_for() -> None
     records = await begun(store)
     with pytest.raises(RefusedError):
         await records.read(WEB)
-    await records.mend(WEB)
+    await records.reset_unreadable(WEB)
     assert await records.read(WEB) == Record(WEB, 3, made_in="lab")
     assert await (await begun(store)).read(WEB) == Record(WEB, 3, made_in="lab")
 

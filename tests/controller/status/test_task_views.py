@@ -11,7 +11,7 @@ from skep.controller.status.replica_views import Now, with_tasks
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import STOPPED
-from skep.controller.workloads.swarm.workload import Workload
+from skep.controller.workloads.swarm.workload import ServiceWorkload
 from skep.model.engine import Task
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.model.state import Record
@@ -42,7 +42,7 @@ def rows(*tasks: Task, spec: WorkloadSpec = WEB, removed: bool = False) -> list[
         book = ClusterRegistry(
             MemoryStore(), engines, lab.clock, told.append, StaticClusters([], engines, lab.clock, told.append)
         )
-        workload = Workload(spec, "lab", Owner("skep", "u1"), None, {}, adopt=False, gone=False, formed=True)
+        workload = ServiceWorkload(spec, "lab", Owner("skep", "u1"), None, {}, adopt=False, gone=False, formed=True)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1))
         actuator.tasks = tasks
         view = await with_tasks(replace(WORKLOAD, removed=removed), actuator, Record(WEB.key), Now(5.0, NOW_S))

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.clusters.topology import Topology
-from skep.controller.loop.backend import NowhereActuator, Resolved
+from skep.controller.loop.backend import Resolved, UnavailableActuator
 from skep.controller.workloads.backend import WorkloadBackend
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.backend import ContainerBackend
@@ -39,7 +39,7 @@ class Services:
         static: bool = False,
     ) -> Resolved:
         self.static.append(static)
-        return Resolved(Desired(document.key, 1, 1, "service"), record, NowhereActuator(Observed()))
+        return Resolved(Desired(document.key, 1, 1, "service"), record, UnavailableActuator(Observed()))
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         return None
@@ -187,7 +187,7 @@ def test_a_removal_is_over_only_when_nothing_can_be_left(
 
 def test_where_nothing_can_be_nothing_is_done() -> None:
     async def main() -> None:
-        actuator, wanted = NowhereActuator(Observed()), Desired(WEB.key, 1, 1, "")
+        actuator, wanted = UnavailableActuator(Observed()), Desired(WEB.key, 1, 1, "")
 
         async def advance(phase: object) -> None:
             raise AssertionError

@@ -10,7 +10,7 @@ import pytest
 from skep.model.backup_policy import Keep
 from skep.model.backup_sets import BackupSet, SetReason
 from skep.model.restic import Listing
-from skep.planner.sets.retention import Retention, surplus
+from skep.planner.sets.retention import Retention, snapshots_to_forget
 from tests.engines import restic
 
 TIMES = (
@@ -39,5 +39,5 @@ def test_skep_forgets_what_restic_would(tmp_path: Path, monkeypatch: pytest.Monk
     for keep in KEEPS:
         rules = (f"--keep-{rule}={count}" for rule, count in asdict(keep).items() if count)
         [group] = json.loads(restic.read(repository, "forget", "--dry-run", "--json", *rules))
-        forgotten = surplus(Listing((), "", tuple(sets)), Retention("", "shop", keep), sets[-1].time_s)
+        forgotten = snapshots_to_forget(Listing((), "", tuple(sets)), Retention("", "shop", keep), sets[-1].time_s)
         assert forgotten == [snapshot["tags"][0] for snapshot in group["remove"]], keep

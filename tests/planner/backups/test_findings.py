@@ -7,9 +7,17 @@ import pytest
 from skep.model.restic import Check, Done, Repository
 from skep.model.transfers import StoredTransfer, StoredTransfers, TransferItem
 from skep.model.upkeep import Chore, Loss
-from skep.planner.backups.findings import address_of, lost_id, with_damage
 from skep.planner.backups.problems import loss_problems
-from skep.planner.backups.upkeep import DAY_S, Task, after, has_gone_back, next_task, orders, without_obsolete
+from skep.planner.backups.repository_health import address_of, lost_id, with_damage
+from skep.planner.backups.upkeep import (
+    DAY_S,
+    UpkeepTask,
+    has_gone_back,
+    next_task,
+    orders,
+    with_outcome,
+    without_obsolete,
+)
 from tests.planner.backups.test_upkeep import DATA, GOOD, NEW, NOW_S, OFFSITE, USE
 
 FOLDER = replace(OFFSITE, url="/backups")
@@ -61,7 +69,7 @@ def test_damage_ends_retention_even_without_scheduled_checks() -> None:
 
 def test_a_check_of_a_sample_that_was_running_does_not_end_damage() -> None:
     record = with_damage(NEW, "pack 1 is missing", NOW_S)
-    assert after(record, Task(Chore.CHECK, (USE,), NOW_S), Done(), NOW_S).is_damaged
+    assert with_outcome(record, UpkeepTask(Chore.CHECK, (USE,), NOW_S), Done(), NOW_S).is_damaged
 
 
 BACKUPS = {

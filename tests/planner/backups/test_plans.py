@@ -23,8 +23,8 @@ from skep.model.transfers import (
 )
 from skep.model.volumes import Pin, without_pins
 from skep.planner.backups import plans
-from skep.planner.backups.observation import TransferObservation, User
-from skep.planner.backups.plans import EngineVolumes, Route
+from skep.planner.backups.observation import TransferObservation, VolumeUser
+from skep.planner.backups.plans import EngineVolumes, TransferRoute
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
 from skep.planner.volumes.sites import SwarmData, sites
 from tests.planner.backups.swarms import node, service
@@ -35,7 +35,7 @@ MOVE_TO_B, RESTORE_ON_B = replace(MOVE, node="b"), replace(RESTORE, node="b")
 DATA, LOG = TransferItem("data", "a", "a"), TransferItem("log", "a", "a")
 RECORD, POLICY = TransferRecord("prod", "data"), BackupPolicy("offsite")
 A, B, DB = node("a", "data"), node("b"), service("db", "data")
-UP = User("db", is_active=True, is_up=True, is_wanted=True)
+UP = VolumeUser("db", is_active=True, is_up=True, is_wanted=True)
 
 
 def result(function: Callable[..., Any], *arguments: Any) -> Any:
@@ -51,7 +51,7 @@ def result(function: Callable[..., Any], *arguments: Any) -> Any:
 def planned(
     asked: TransferRequest, *cargo: TransferItem, policy: BackupPolicy | None = None, **record: Any
 ) -> StoredTransfer:
-    route = Route(cargo or (DATA,), *["" if asked.kind == "backup" else asked.node or "a"] * 2)
+    route = TransferRoute(cargo or (DATA,), *["" if asked.kind == "backup" else asked.node or "a"] * 2)
     records = {item.volume: replace(RECORD, **record) for item in route.items}
     return plans.new_transfer(plans.bare_transfer(asked, "prod", "offsite", 0), asked, route, policy, records)
 
@@ -225,9 +225,13 @@ HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"
 @pytest.mark.parametrize(
     ("asked", "engines", "expected"),
     [
-        (BACKUP, [BARE, HOLDER], Route((DATA,), on_swarm=False)),
-        (RESTORE, [BARE, HOLDER], Route((DATA,), "a", "a", on_swarm=False)),
-        (RESTORE_ON_B, [BARE, HOLDER, SILENT], Route((TransferItem("data", "b", "b"),), "b", "b", on_swarm=False)),
+        (BACKUP, [BARE, HOLDER], TransferRoute((DATA,), on_swarm=False)),
+        (RESTORE, [BARE, HOLDER], TransferRoute((DATA,), "a", "a", on_swarm=False)),
+        (
+            RESTORE_ON_B,
+            [BARE, HOLDER, SILENT],
+            TransferRoute((TransferItem("data", "b", "b"),), "b", "b", on_swarm=False),
+        ),
         (MOVE, [HOLDER], "refused: only a Swarm's volumes can move. On plain Engines, back up and restore"),
         (AS_COPY, [HOLDER], "refused: db mounts volume copy. Choose another name for --as"),
         (BACKUP, [BARE], "not found: engine b has no volume data"),
@@ -302,7 +306,7 @@ SERVER = "shop_rest serves repository offsite, and would be stopped for the copy
         (RESTORE, STRANGER, "", [UNMANAGED]),
         (BACKUP, STRANGER, "", [f"{UNMANAGED}, or add `--while running`"]),
         (HOT_BACKUP, STRANGER, "", []),
-        (BACKUP, User("shop_rest"), "", [SERVER]),
+        (BACKUP, VolumeUser("shop_rest"), "", [SERVER]),
     ],
 )
 def test_damaged_data_and_impossible_stops_are_refused(asked, user, damage, expected) -> None:
@@ -425,7 +429,8 @@ PLANS = {
     "backup": (
         planned(BACKUP),
         TransferObservation(
-            [replace(UP, is_releasing=True), User("down", is_wanted=True), User("dump", is_busy=True)], loose=["db"]
+            [replace(UP, is_releasing=True), VolumeUser("down", is_wanted=True), VolumeUser("dump", is_busy=True)],
+            unconstrained=["db"],
         ),
         600,
         [
@@ -448,7 +453,7 @@ PLANS = {
     ),
     "move of a loose volume over an old copy": (
         planned(MOVE_TO_B, replace(DATA, must_save=True)),
-        TransferObservation([UP], nodes={"a": ""}, loose=["db"]),
+        TransferObservation([UP], nodes={"a": ""}, unconstrained=["db"]),
         600,
         [
             "pin volume data to node a first, which may restart its services",
@@ -465,7 +470,7 @@ PLANS = {
     ),
     "restore over data": (
         planned(RESTORE, replace(BACKED_UP, must_save=True)),
-        TransferObservation([User("db", is_wanted=True)], nodes={"a": ""}),
+        TransferObservation([VolumeUser("db", is_wanted=True)], nodes={"a": ""}),
         0,
         [
             "check that snapshot b1 can be read",

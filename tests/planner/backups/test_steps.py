@@ -18,15 +18,15 @@ from skep.model.transfers import (
     TransferStep,
 )
 from skep.planner.backups import orders, steps
-from skep.planner.backups.observation import TransferObservation, User
+from skep.planner.backups.observation import TransferObservation, VolumeUser
 from skep.planner.backups.steps import TransferFacts, Wait, advance
 
 NOW_S = 10_000.0
 DATA, LOG = TransferItem("data", "A", "a", snapshot="old"), TransferItem("log", "A", "a", snapshot="old")
-STOPPED = User("db", is_wanted=True)
+STOPPED = VolumeUser("db", is_wanted=True)
 UP = replace(STOPPED, is_active=True, is_up=True)
 RELEASING = replace(UP, is_releasing=True)
-STRANGER = User("other", is_managed=False, is_active=True)
+STRANGER = VolumeUser("other", is_managed=False, is_active=True)
 HALTED: dict[str, Any] = {"is_halted": True, "services": ("db",)}
 B_DOWN = {"A": "", "B": "is down"}
 FAILED = TransferState.FAILED
@@ -52,14 +52,14 @@ def busy(kind: str, step: str, **fields: Any) -> StoredTransfer:
     return at(kind, step, jobs=(StoredJob("job", TransferStep(step), "data", "A"),), **fields)
 
 
-def seen(*users: User, **fields: Any) -> TransferFacts:
+def seen(*users: VolumeUser, **fields: Any) -> TransferFacts:
     """Each field goes to the facts or to their sight."""
     observed = TransferObservation(users, nodes={"A": "", "B": ""}, pins={"data": "A"}, labels={"data": "A"})
     observed = replace(observed, **{name: fields.pop(name) for name in list(fields) if hasattr(observed, name)})
     return TransferFacts(NOW_S, observed=observed, **fields)
 
 
-def ended(outcome: restic.Outcome | Cause, *users: User, **fields: Any) -> TransferFacts:
+def ended(outcome: restic.Outcome | Cause, *users: VolumeUser, **fields: Any) -> TransferFacts:
     outcome = JobFailure(outcome, "no luck") if isinstance(outcome, Cause) else outcome
     return seen(*users, jobs={"job": JobState(outcome, may_run=False)}, **fields)
 
@@ -68,7 +68,7 @@ def snapshot(id: str) -> Snapshot:
     return Snapshot(id, "data", SnapshotKind.DRAFT, 50, size_bytes=7)
 
 
-def check(turn: steps.Turn, expected: Wait | dict[str, Any]) -> None:
+def check(turn: steps.Decision, expected: Wait | dict[str, Any]) -> None:
     """Compare a wait, or the named fields of the next state. `nodes` are those of its jobs."""
     if isinstance(expected, Wait) or isinstance(turn, Wait):
         assert turn == expected
@@ -232,13 +232,13 @@ QUEUE = Wait("waiting for the backup of volume data in repository offsite")
 STOPS = {
     "a loose service is pinned first": (
         at("move", "constrain"),
-        seen(loose=["db"]),
+        seen(unconstrained=["db"]),
         Wait("pinning db to a, after any release", 1800),
     ),
     "a pinned service may move": (at("move", "constrain"), seen(), {"step": "measure"}),
     "a job ends first": (
         at("backup", "wait"),
-        seen(User("dump", is_busy=True)),
+        seen(VolumeUser("dump", is_busy=True)),
         Wait("waiting until dump has ended", 1800),
     ),
     "a release ends first": (
@@ -263,12 +263,12 @@ STOPS = {
     "a container still runs": (at("backup", "stop"), seen(UP), Wait("waiting for db to stop", 600)),
     "a workload has not noticed": (
         at("backup", "stop"),
-        seen(User("db", is_unsettled=True)),
+        seen(VolumeUser("db", is_unsettled=True)),
         Wait("waiting for db to stop", 600),
     ),
     "the stopped tasks are stored": (
         at("backup", "stop"),
-        seen(STOPPED, marks=["t2", "t1"], term=3),
+        seen(STOPPED, task_ids=["t2", "t1"], term=3),
         {"step": "backup", "marks": ("t1", "t2"), "term": 3},
     ),
     "the deadline ends the stop": (
@@ -293,9 +293,9 @@ def test_services_stop_only_when_the_copy_can_begin(stored, facts, expected) -> 
 WROTE = "was started during the copy, and may have written to the volume"
 COPYING, NEW = busy("backup", "backup", marks=("t1",), **HALTED), snapshot("new")
 BREACHES = {
-    "nothing ran": (COPYING, ended(NEW, marks=["t1"]), {"steps": ("confirm", "tidy")}),
+    "nothing ran": (COPYING, ended(NEW, task_ids=["t1"]), {"steps": ("confirm", "tidy")}),
     "a service runs": (COPYING, ended(NEW, UP), {"steps": ("tidy",), "error": f"db {WROTE}"}),
-    "a task came and went": (COPYING, ended(NEW, marks=["t1", "t2"]), {"error": f"a service {WROTE}"}),
+    "a task came and went": (COPYING, ended(NEW, task_ids=["t1", "t2"]), {"error": f"a service {WROTE}"}),
     "the pin moved": (
         COPYING,
         ended(NEW, pins={"data": "B"}),
@@ -514,10 +514,10 @@ STARTS = {
     "3 s are enough": (starting("move", 17), seen(UP), {"step": "confirm"}),
     "a backup needs no trial": (starting("backup", 20), seen(UP), {"step": "confirm"}),
     "a crash continues the outage": (starting("move", 17), seen(STOPPED), {"outage_s": 0}),
-    "a new task repeats the trial": (starting("move", 17), seen(UP, marks=["t2"]), {"outage_s": 20}),
+    "a new task repeats the trial": (starting("move", 17), seen(UP, task_ids=["t2"]), {"outage_s": 20}),
     "a crash loop fails": (
         starting("move", 17),
-        seen(UP, marks=["t2"], idle_s=600),
+        seen(UP, task_ids=["t2"], idle_s=600),
         {"error": "gave up after 10m: db keeps restarting"},
     ),
     "a move does not return by itself": (

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.cleaning import HeldImage, Keep, Need
+from skep.model.cleaning import HeldImage, Keep, NeededImage
 from skep.model.engine import Container, Service
 from skep.model.images import alias
 from skep.model.json import JsonObject
@@ -29,8 +29,8 @@ HAS_IT = {BUILD: DIGEST}
 SILENCE = RegistryError(LookupFailure.SILENT, "docker.io does not respond")
 
 
-def needs(*images: str) -> list[Need]:
-    return [Need(image, Keep.REVISION, "revision 1") for image in images]
+def needs(*images: str) -> list[NeededImage]:
+    return [NeededImage(image, Keep.REVISION, "revision 1") for image in images]
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_only_the_registrys_answers_let_an_image_go(
     image: HeldImage, needed: list[str], answers: Answers, expected: Keep | Lookup | None
 ) -> None:
     decision = decide(image, needs(*needed), answers)
-    assert (decision.reason if isinstance(decision, Need) else decision) == expected
+    assert (decision.reason if isinstance(decision, NeededImage) else decision) == expected
 
 
 def test_a_service_needs_its_image_its_mounted_images_and_its_previous_one() -> None:
@@ -88,7 +88,7 @@ def test_a_service_needs_its_image_its_mounted_images_and_its_previous_one() -> 
 def test_a_running_container_is_the_first_reason_given() -> None:
     containers = [Container("", state, "web:1", state, {}, 0.0, image_id=ID) for state in ("exited", "running")]
     found = decide(TAGGED, by_reason([*needs("web:1"), *container_needs(containers)]), {})
-    assert found == Need(ID, Keep.IN_USE, "container running")
+    assert found == NeededImage(ID, Keep.IN_USE, "container running")
 
 
 def test_a_node_sums_up_what_it_frees() -> None:

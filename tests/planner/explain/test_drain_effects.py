@@ -7,7 +7,7 @@ import pytest
 from skep.model.engine import Compute, Node, Service, Task
 from skep.model.json import JsonObject
 from skep.model.nodes import DRAIN_LABEL, Availability, availability_of
-from skep.model.service_drain import OWN_LABELS, leaving
+from skep.model.service_drain import OWN_LABELS, with_nodes_excluded
 from skep.model.volumes import with_pins, with_volumes
 from skep.planner.explain.drain_effects import drain_effects, harm
 
@@ -117,7 +117,7 @@ def test_a_refusal_begins_with_lost_data_and_goes_on_with_waiting_services() -> 
 def test_an_empty_node_is_needed_by_replicas_that_leave_another() -> None:
     nodes, web = [A, replace(B, availability="pause")], service(1)
     assert drain_effects(A, nodes, [web], tasks("b")) == ()
-    assert drain_effects(A, nodes, [replace(web, spec=leaving(web.spec, ["b"]))], tasks("b"))[0].needs_force
+    assert drain_effects(A, nodes, [replace(web, spec=with_nodes_excluded(web.spec, ["b"]))], tasks("b"))[0].needs_force
 
 
 @pytest.mark.parametrize("label", ["", "[]", '{"Who": 1}'])

@@ -8,7 +8,7 @@ import pytest
 
 from skep.model.engine import Node, PinnedImage, Service
 from skep.model.json import object_at, value_at
-from skep.model.service_drain import leaving
+from skep.model.service_drain import with_nodes_excluded
 from skep.model.stack import IMAGE_LABEL, StackService
 from skep.model.views import FieldView
 from skep.planner.render.service_spec import Names
@@ -79,7 +79,7 @@ def change(live: Spec, file: Spec, **options: Any) -> ServiceChange:
         ({"UpdateConfig": {"FailureAction": "pause", "Order": "stop-first"}}, {"UpdateConfig": {"Order": ""}}),
         ({"UpdateConfig": {"MaxFailureRatio": 0.33333334}}, {"UpdateConfig": {"MaxFailureRatio": 1 / 3}}),
         ({}, template(Networks=[{"Target": "n1"}])),
-        (dict(leaving(LIVE, ["drained"])), {}),
+        (dict(with_nodes_excluded(LIVE, ["drained"])), {}),
     ],
 )
 def test_specs_that_mean_the_same_do_not_differ(live: Spec, file: Spec) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from skep.model.runs import Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
 from skep.model.spec import WorkloadSpec
-from skep.planner.runs.history import READING_S, name_of, new_run, standing_failure, surplus, with_run
+from skep.planner.runs.history import READING_S, name_of, new_run, surplus, unresolved_failure, with_run
 
 DUE_S = 1_767_321_000.0
 SERVICE_NAME = r"[a-zA-Z0-9]+([-_]+[a-zA-Z0-9]+)*"
@@ -64,5 +64,5 @@ def test_a_run_stays_while_it_may_still_write_a_volume() -> None:
     ],
 )
 def test_only_a_success_ends_a_failure(states: str, failure: str | None) -> None:
-    found = standing_failure(ended(number, RunState(state)).run for number, state in enumerate(states.split()))
+    found = unresolved_failure(ended(number, RunState(state)).run for number, state in enumerate(states.split()))
     assert (found and found.name) == failure

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.engine import Node, Task
 from skep.model.runs import Run, RunFailure, RunState, Stage, StoredRun, Verdict
-from skep.planner.runs.history import standing_failure
+from skep.planner.runs.history import unresolved_failure
 from skep.planner.runs.progress import ended, observed, task_parts
 
 NODE = Node("n", 1, "worker-1", "", "worker", "active", "ready", "", "", False, "", {}, {})
@@ -43,7 +43,7 @@ def test_a_run_that_never_started_ends_when_it_fails(failure: RunFailure) -> Non
 
 def test_a_stored_failure_without_an_end_follows_an_earlier_success() -> None:
     failed = Run("web-2", "web", RunState.FAILED, created_s=90)
-    assert standing_failure([failed, Run("web-1", "web", RunState.SUCCEEDED, ended_s=50)]) == failed
+    assert unresolved_failure([failed, Run("web-1", "web", RunState.SUCCEEDED, ended_s=50)]) == failed
 
 
 def test_a_run_is_active_until_its_container_has_stopped() -> None:

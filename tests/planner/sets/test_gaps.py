@@ -11,7 +11,7 @@ from skep.model.restic import Repository
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions, StackContents, StackData, StackService
 from skep.model.volumes import Pin
-from skep.planner.sets.gaps import Holdings, gaps
+from skep.planner.sets.gaps import ClusterContents, gaps
 from tests.sim.stack_files import service, shop
 
 DATA = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
@@ -20,10 +20,10 @@ DB = service("db", Mounts=[DATA])
 NODES = ("10.0.0.5", "Worker-1", "fd00::5")
 
 
-def holdings(*services: StackService, to: str = "", **facts: Any) -> Holdings:
+def holdings(*services: StackService, to: str = "", **facts: Any) -> ClusterContents:
     stack = shop(*services)
     stack = replace(stack, contents=replace(stack.contents, backup=StackPolicy(to) if to else None))
-    return replace(Holdings([stack], workloads_of(stack, "prod"), (), NODES), **facts)
+    return replace(ClusterContents([stack], workloads_of(stack, "prod"), (), NODES), **facts)
 
 
 def binding(*paths: str) -> StackService:
@@ -57,7 +57,7 @@ def binding(*paths: str) -> StackService:
         (holdings(foreign=[shop().key]), "stack shop: it is not from"),
     ],
 )
-def test_gaps(held: Holdings, start: str) -> None:
+def test_gaps(held: ClusterContents, start: str) -> None:
     assert [str(gap)[: len(start)] for gap in gaps(held)] == [start] * bool(start)
 
 

@@ -9,7 +9,7 @@ from skep.model.spec import Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import Pin
 from skep.planner.backups.members import Exclusion, Member, members_of
 from skep.planner.backups.policy_checks import ClusterFacts
-from skep.planner.sets.policy_checks import SetPromise, leaving_notes, promise_of, set_faults, set_notes
+from skep.planner.sets.policy_checks import PolicyEffects, leaving_notes, policy_effects, set_faults, set_notes
 from skep.planner.stacks.delivery import held_back
 from tests.specs.compose.test_stack_backups import shop
 
@@ -24,8 +24,8 @@ def outside(spec: StackSpec, *others: WorkloadSpec, **pins: Pin) -> list[tuple[s
     return [(outsider.source, outsider.reason) for outsider in data.outside]
 
 
-def promise(spec: StackSpec) -> SetPromise:
-    found = promise_of("st", spec.contents, workloads_of(spec, ""), {})
+def promise(spec: StackSpec) -> PolicyEffects:
+    found = policy_effects("st", spec.contents, workloads_of(spec, ""), {})
     assert found
     return found
 
@@ -124,7 +124,7 @@ def test_the_plan_names_and_estimates_the_stop() -> None:
 
 
 def test_the_plan_names_what_is_no_longer_covered() -> None:
-    def notes(new: SetPromise | None) -> str:
+    def notes(new: PolicyEffects | None) -> str:
         return "".join(leaving_notes("st", promise(shop()), new, []))
 
     assert notes(promise(shop())) == ""

@@ -13,7 +13,7 @@ from skep.model.restic import Listing, Snapshot, SnapshotKind
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.planner.sets.choice import chosen_set, passed_over
-from skep.planner.sets.retention import Retention, needed_sets, surplus
+from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 
 NOW_S, DAY_S = datetime(2026, 6, 3, 12, tzinfo=UTC).timestamp(), 86_400
 LAST = Keep(last=1)
@@ -52,7 +52,7 @@ def listing(ages: dict[float, Any]) -> Listing:
     ],
 )
 def test_a_set_goes_as_one_with_its_seal_first(ages: Any, keep: Keep | None, spared: Any, gone: str) -> None:
-    ids = surplus(listing(ages), Retention("prod", "shop", keep, spared), NOW_S)
+    ids = snapshots_to_forget(listing(ages), Retention("prod", "shop", keep, spared), NOW_S)
     assert ids == [f"seal-{id}" for id in gone] + [f"part-{id}" for id in sorted(gone)]
 
 
@@ -64,7 +64,10 @@ def test_a_pass_that_no_seal_names_goes_unless_it_may_be_needed() -> None:
     )
     passes = [replace(found.snapshots[0], id=id, part_of=SetName("shop", id)) for id in ids]
     found = replace(found, snapshots=(*found.snapshots, *passes, replace(passes[3], id="foreign", origin="lost")))
-    assert surplus(found, Retention("prod", "shop", None, ("c", "running"), history), NOW_S) == ["c", "failed"]
+    assert snapshots_to_forget(found, Retention("prod", "shop", None, ("c", "running"), history), NOW_S) == [
+        "c",
+        "failed",
+    ]
 
 
 def transfer(id: str, kind: str = "backup", state: str = "succeeded") -> StackTransfer:

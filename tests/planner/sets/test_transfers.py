@@ -71,9 +71,12 @@ def test_an_empty_snapshot_of_a_dump_is_not_sealed() -> None:
 
 
 def test_a_restore_that_outruns_its_cancellation_reports_its_success() -> None:
-    inner = StoredTransfer(Transfer("id", TransferKind.RESTORE, "data", "prod", "offsite", TransferState.SUCCEEDED))
+    volume_transfer = StoredTransfer(
+        Transfer("id", TransferKind.RESTORE, "data", "prod", "offsite", TransferState.SUCCEEDED)
+    )
     turn = advance(
-        failed(at(RESTORE, "volumes"), "cancelled by ann", TransferState.CANCELLED), StackTransferFacts(inner=inner)
+        failed(at(RESTORE, "volumes"), "cancelled by ann", TransferState.CANCELLED),
+        StackTransferFacts(volume_transfer=volume_transfer),
     )
     ended = advance(turn, StackTransferFacts(leftovers="")).transfer
     assert (ended.state, ended.error, ended.warning) == (

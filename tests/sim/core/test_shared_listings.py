@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.clusters.static import PATIENCE_S
+from skep.controller.clusters.static import PROBE_WAIT_S
 from skep.controller.control_plane import ControlPlane
 from skep.controller.loop import rounds
 from skep.model.engine import Container, EngineEvent, Node, Service
@@ -37,7 +37,7 @@ def test_two_rounds_may_wait_for_the_same_slow_engine() -> None:
         containers = engine.containers
 
         async def slow(labels: dict[str, str]) -> list[Container]:
-            await asyncio.sleep(2 * PATIENCE_S)
+            await asyncio.sleep(2 * PROBE_WAIT_S)
             return list(await containers(labels))
 
         with pytest.MonkeyPatch.context() as patch:

@@ -193,7 +193,7 @@ def test_a_volume_that_is_pinned_during_a_removal_stops_it(after_s):
         await shop.sim.converged(300)
         [node] = shop.workers
         await shop.sim.apply(workers(0))
-        while not (await shop.core.observations.standing(WORKERS)).record.ledger.entries:
+        while not (await shop.core.observations.key_state(WORKERS)).record.ledger.entries:
             await shop.sim.clock.sleep(0.01)
         await shop.sim.clock.sleep(after_s)
         shop.set_node(node, labels=with_volumes(shop.swarm.shown(node), [VOLUME]).labels)

@@ -202,7 +202,7 @@ async def test_releases_go_on_beside_held_workers_in_a_drain(site: Site) -> None
     await site.apply(managers(), of_plugin(workers(2)), workload())
     await site.converged()
     await site.apply(of_plugin(workers(1)))
-    while not (await site.core.observations.standing(WORKERS)).record.ledger.entries:  # noqa: ASYNC110 - virtual time
+    while not (await site.core.observations.key_state(WORKERS)).record.ledger.entries:  # noqa: ASYNC110 - virtual time
         await asyncio.sleep(0.001)
     site.fleet.started[0].crash()
     await site.lead("b")

@@ -43,7 +43,7 @@ class Laptop(Client):
     def __init__(self, runner: asyncio.Runner, project: Project, path: Path) -> None:
         super().__init__("sim")
         self.run, self.project, self.app = runner.run, project, create_api(project.core)
-        self.secrets, self.tells_waits = make_folder(path), False
+        self.secrets, self.announces_waits = make_folder(path), False
         self.folder = self.secrets.folder
         self.folder.marker = replace(self.folder.marker, name="managers")
         self.steps: list[str] = []

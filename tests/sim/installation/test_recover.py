@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.installation import recovery
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.installation import Membership
 from skep.planner.installation.recovery import Recovery
@@ -18,7 +18,7 @@ from tests.sim.loop import run
 def recover(site: Site, wanted: str = "", *, yes: bool = True, kill_at: int | None = None) -> Recovery:
     site.points, site.kill_at = [], kill_at
     site.network.changes.clear()
-    visit = Visit(site.folder, site.connect, "ann", locks=yes)
+    visit = HostVisit(site.folder, site.connect, "ann", locks=yes)
     return run(lambda: recovery.recover(visit, site, wanted, "", is_confirmed=yes))
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.installation.uninstaller import Uninstaller
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.installation import Stamp
 from tests.sim.installation.site import A, B, C, D, KilledError, Site, installed
@@ -25,7 +25,7 @@ def uninstall(
     """`work` has the server's answers, in turn."""
     site.points, site.kill_at, answers = [], kill_at, iter(work)
     site.network.changes.clear()
-    visit = Visit(site.folder, site.connect, "ann", locks=not flags.get("is_dry"))
+    visit = HostVisit(site.folder, site.connect, "ann", locks=not flags.get("is_dry"))
     return run(Uninstaller(visit, site, lambda _: next(answers, []), backup, **flags).run)
 
 

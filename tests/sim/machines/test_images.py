@@ -8,7 +8,7 @@ import pytest
 
 from skep.controller.loop.backend import Resolved
 from skep.controller.workloads.swarm.backend import NODES_WAIT_S, ServiceBackend
-from skep.controller.workloads.swarm.group_images import PATIENCE_S
+from skep.controller.workloads.swarm.group_images import LIST_IMAGES_TIMEOUT_S
 from skep.model.engine import Image
 from skep.model.images import alias
 from skep.model.state import ConditionType
@@ -231,7 +231,7 @@ def test_resolving_waits_for_healthy_machines_that_are_slow_to_list_their_images
 ) -> None:
     async def body(sim: Simulation) -> None:
         async def slowly(*arguments: Any) -> Any:
-            await sim.clock.sleep(PATIENCE_S + 1 if sim.clock.monotonic_s() < slow_until_s else 0)
+            await sim.clock.sleep(LIST_IMAGES_TIMEOUT_S + 1 if sim.clock.monotonic_s() < slow_until_s else 0)
             return await original(*arguments)
 
         await sim.apply(managers(1), workers(1), workload("web", 2, "web:1"))

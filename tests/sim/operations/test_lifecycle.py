@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.wait import Goal, Line, judge
+from skep.cli.wait import Goal, ProgressLine, judge
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.lifecycle import Verb
 from skep.model.overview import Attention
@@ -37,12 +37,12 @@ async def ask(project: Any, verb: Verb, key: str, *services: str) -> tuple[Chang
     return changes
 
 
-async def line_of(project: Any, goal: Goal) -> Line:
+async def line_of(project: Any, goal: Goal) -> ProgressLine:
     [view] = [one for one in await project.sim.views() if one.key == goal.key]
     return judge(goal, as_json(view))
 
 
-async def wait(project: Any, *goals: Goal) -> list[Line]:
+async def wait(project: Any, *goals: Goal) -> list[ProgressLine]:
     """Return as soon as `--wait` would."""
     for _ in range(3000):
         lines = [await line_of(project, goal) for goal in goals]

@@ -12,10 +12,10 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Options
 from skep.model.engine import StaticCluster, Task
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.service_drain import leaving, nodes_left, returned
+from skep.model.service_drain import excluded_nodes, with_nodes_allowed, with_nodes_excluded
 from skep.model.spec import Key
 from skep.model.views import Caller, NodeView
-from skep.node_drain import UNPLACED_S, Moves
+from skep.node_drain import UNPLACED_S, ServiceMover
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.faults import Gate
@@ -60,7 +60,7 @@ def unconstrained_before_active(sim: Simulation) -> Observer:
 
 
 def avoided(sim: Simulation) -> set[str]:
-    return {node for service in sim.world.swarms()[0].services.listed() for node in nodes_left(service.spec)}
+    return {node for service in sim.world.swarms()[0].services.listed() for node in excluded_nodes(service.spec)}
 
 
 def assert_nothing_left(sim: Simulation) -> None:
@@ -226,11 +226,13 @@ def test_progress_omits_errors_from_before_the_drain(failed_s: float, began_s: f
         running = Task("t1", "s1", "n1", 1, "running", "running", "", "", "", 0, created_s=10)
         failed = replace(running, node_id="n2", state="failed", desired_state="shutdown", error="exit 255")
         service = Mock(id="s1", placement="", update_began_s=began_s)
-        service.name, service.spec = "web", leaving({}, ["n1"])
+        service.name, service.spec = "web", with_nodes_excluded({}, ["n1"])
         manager = AsyncMock()
         manager.services.return_value = [service]
         manager.tasks.return_value = [running, replace(failed, created_s=failed_s, since_s=failed_s)]
-        assert await Moves(AsyncMock(return_value=manager), Mock(), Random(1)).remaining(Mock(id="n1")) == [shown]
+        assert await ServiceMover(AsyncMock(return_value=manager), Mock(), Random(1)).remaining(Mock(id="n1")) == [
+            shown
+        ]
 
     run(main)
 
@@ -485,7 +487,7 @@ def test_a_drain_is_cancelled_if_its_constraint_is_removed() -> None:
         await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(3)
         services = sim.world.swarms()[0].services
-        services.update("web", services.named("web").version, returned(services.named("web").spec, [node.id]))
+        services.update("web", services.named("web").version, with_nodes_allowed(services.named("web").spec, [node.id]))
         assert (await outcome(sim, core, node)).availability == "active"
 
     on_a_swarm(body)

@@ -234,7 +234,7 @@ def test_an_update_that_a_snapshot_has_in_flight_is_not_resumed() -> None:
             await sim.converged(120)
             await sim.apply(workload(count=2))
             copy = await snapshot(sim)
-            while not (await core.observations.standing(Key.parse("workload/web"))).record.ledger.entries:
+            while not (await core.observations.key_state(Key.parse("workload/web"))).record.ledger.entries:
                 await sim.clock.sleep(0.001)
                 copy = await snapshot(sim)
             await sim.converged(120)

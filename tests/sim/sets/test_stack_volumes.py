@@ -22,7 +22,7 @@ from skep.model.transfers import (
 )
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
-from skep.planner.backups import turns
+from skep.planner.backups import dependency_order
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import STALL_S
 from tests.fakes.instances import Machine
@@ -150,7 +150,7 @@ test_a_backup_stops_writers_and_dependants_once_and_in_order = with_app(back_up_
 
 @pytest.mark.parametrize("name", ["queued_to_stop", "queued_at_start"])
 def test_the_checks_notice_a_broken_order(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    monkeypatch.setattr(turns, name, lambda *_: ())
+    monkeypatch.setattr(dependency_order, name, lambda *_: ())
     with pytest.raises(AssertionError, match="out of order"):
         with_app(back_up_in_order)()
 

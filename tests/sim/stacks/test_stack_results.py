@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.wait import Goal, Line, judge
+from skep.cli.wait import Goal, ProgressLine, judge
 from skep.model.images import unaliased
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
@@ -45,7 +45,7 @@ async def crashing(it: Shop, name: str, after_s: float, times: int = 1000) -> As
         task.cancel()
 
 
-async def waited(sim: Simulation, key: Key, generation: int, within_s: float) -> Line:
+async def waited(sim: Simulation, key: Key, generation: int, within_s: float) -> ProgressLine:
     """The last line of `--wait`."""
     assert sim.core is not None
     began_s = sim.clock.monotonic_s()

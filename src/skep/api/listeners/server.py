@@ -112,16 +112,16 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._start_clock()
+        self._start_deadline()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._stop_clock()
+        self._cancel_deadline()
         self.resume_writing()
 
     def data_received(self, data: bytes) -> None:
         if self.cycle is None or self.cycle.response_complete:
-            self._start_clock(restart=False)
+            self._start_deadline(restart=False)
         body_bytes = self._body_bytes
         super().data_received(data)
         self._non_body_bytes += len(data) - (self._body_bytes - body_bytes)
@@ -133,7 +133,7 @@ class LimitedProtocol(HttpToolsProtocol):
         super().on_message_begin()
         self._non_body_bytes = 0
         self._earlier_body_bytes = self._body_bytes
-        self._start_clock()
+        self._start_deadline()
 
     def on_headers_complete(self) -> None:
         if len(self.pipeline) >= PIPELINE_MAX:
@@ -154,7 +154,7 @@ class LimitedProtocol(HttpToolsProtocol):
     def on_message_complete(self) -> None:
         super().on_message_complete()
         self._in_body = False
-        self._stop_clock()
+        self._cancel_deadline()
 
     def _should_upgrade_to_ws(self) -> bool:
         return True
@@ -164,7 +164,7 @@ class LimitedProtocol(HttpToolsProtocol):
         if self.transport.is_closing() or (self.cycle is not None and not self.cycle.response_complete):
             self.transport.close()  # an upgrade cannot be pipelined
             return
-        self._stop_clock()
+        self._cancel_deadline()
         self.resume_writing()
         state = self.scope["state"]
         websocket = WebSocketProtocol(self, config=self.config, server_state=self.server_state, app_state=state)
@@ -199,14 +199,14 @@ class LimitedProtocol(HttpToolsProtocol):
             self._stuck.cancel()
             self._stuck = None
 
-    def _start_clock(self, *, restart: bool = True) -> None:
+    def _start_deadline(self, *, restart: bool = True) -> None:
         """Start the timeout for receiving a request. Without `restart`, a running one keeps its deadline."""
         if restart:
-            self._stop_clock()
+            self._cancel_deadline()
         if self._deadline is None:
             self._deadline = self.loop.call_later(self.config.timeouts.request_s, self._on_timeout)
 
-    def _stop_clock(self) -> None:
+    def _cancel_deadline(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None

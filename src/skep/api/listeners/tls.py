@@ -17,7 +17,7 @@ from weakref import WeakSet
 
 from starlette.types import ASGIApp
 
-from skep.api.access import Credential, Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
+from skep.api.access import Credential, Role, RoleGuard, cross_site_error, opens_page, sibling_page, tls_peer
 from skep.api.error_body import Problem
 from skep.api.limits import Client, connection_fault
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
@@ -180,7 +180,7 @@ class Certificates:
     def __init__(
         self,
         files: ServerFiles,
-        look_every_s: float = RELOAD_INTERVAL_S,
+        reload_interval_s: float = RELOAD_INTERVAL_S,
         check_use: Callable[[str], None] = lambda path: None,
     ) -> None:
         """Load the files. Raises RefusedError if one is unusable.
@@ -189,7 +189,7 @@ class Certificates:
         """
         self.files = files
         self._check_use = check_use
-        self._look_every_s = look_every_s
+        self._reload_interval_s = reload_interval_s
         self.replaced = lambda: None
         self._stamps = files.stamps()
         self.client_cas = _certificates_in(_read_text(files.client_ca, CLIENT_CA))
@@ -199,7 +199,7 @@ class Certificates:
 
     def context(self) -> ssl.SSLContext:
         """The context for the next connection. Unusable new files are logged once, and the old context stays."""
-        if time.monotonic() - self._checked_s >= self._look_every_s:
+        if time.monotonic() - self._checked_s >= self._reload_interval_s:
             self.reload()
         return self._context
 
@@ -284,7 +284,7 @@ HOSTS_MAX = 1024
 """Tracked pairs of host and reason. The oldest is evicted, so changing addresses cannot exhaust memory."""
 
 
-class Refusals:
+class RefusalLog:
     """Logs rejected clients, rate-limited per host and reason."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
@@ -292,7 +292,7 @@ class Refusals:
         # By host and reason: the time of the last log line, and the repeats since then.
         self._logged: OrderedDict[tuple[str, str], tuple[float, int]] = OrderedDict()
 
-    def tell(self, host: str, peer: str, reason: str) -> None:
+    def log_refusal(self, host: str, peer: str, reason: str) -> None:
         """Log a rejection, or only count it if it repeats a recent one. `peer` is the client's host and port."""
         now_s = self._clock_s()
         logged_s, repeats = self._logged.get((host, reason), (-LOG_AGAIN_AFTER_S, 0))
@@ -338,13 +338,13 @@ _LISTENER_CLOSED = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 class TlsProtocol(LimitedProtocol):
     """A TLS connection. Puts the certificate's name into the scope's state as `peer`, and its role for RoleGuard.
 
-    `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
+    `log_refusal` logs a rejection: on connect for a client without a role, and on a write for a viewer.
     `is_trusted` checks that the CAs from the time of the handshake are still trusted.
     `claim` counts the connection as its `holder`'s, or returns why the port has no room for it.
     `web_servers` are the origins of the servers that share the store.
     """
 
-    tell: Callable[[str], None]
+    log_refusal: Callable[[str], None]
     is_trusted: Callable[[], bool]
     claim: Callable[["TlsProtocol", Client], str]
     web_servers: tuple[str, ...] = ()
@@ -365,14 +365,14 @@ class TlsProtocol(LimitedProtocol):
             "peer": self.tls_peer.name,
             "may_change": may_change,
             "tls_peer": self.tls_peer,
-            "log_refusal": self.tell,
+            "log_refusal": self.log_refusal,
             "web_servers": self.web_servers,
             "credential": Credential(self.tls_peer.name),
         }
         if self.tls_peer.role is Role.NONE:
-            self.tell(self.tls_peer.restriction())
+            self.log_refusal(self.tls_peer.restriction())
         if self.is_limited and (fault := self.claim(self, Client.of(self.app_state))):
-            self.tell(fault)
+            self.log_refusal(fault)
             self.app_state["refused"] = (503, Problem(fault, "Unavailable"), {"connection": "close"})
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -390,9 +390,9 @@ class TlsProtocol(LimitedProtocol):
         method = self.parser.get_method().decode()
         path = self.url.partition(b"?")[0].decode("latin-1")
         is_exempt = opens_page(method, path, self.headers) or sibling_page(method, path, self.headers, self.web_servers)
-        cross_site_fault = foreign_page(self.headers)
+        cross_site_fault = cross_site_error(self.headers)
         if cross_site_fault and not is_exempt:
-            self.tell(f"{self.tls_peer.name}: {cross_site_fault}")
+            self.log_refusal(f"{self.tls_peer.name}: {cross_site_fault}")
             self.scope["state"]["refused"] = (403, Problem(cross_site_fault, "Forbidden"))
         super().on_headers_complete()
 
@@ -427,7 +427,7 @@ class TlsServer:
         self._host, self._requested_port = listen_address(address)
         self._app = app
         self._timeouts = timeouts or ServerTimeouts()
-        self._acceptor = TlsAcceptor(certificates, Refusals(), handshake_s)
+        self._acceptor = TlsAcceptor(certificates, RefusalLog(), handshake_s)
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -449,7 +449,7 @@ class TlsAcceptor:
     def __init__(
         self,
         certificates: Trust,
-        refusals: Refusals,
+        refusals: RefusalLog,
         handshake_s: float,
         prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
@@ -485,7 +485,7 @@ class TlsAcceptor:
                 self._certificates.reload()
             for protocol in self._connected():
                 if protocol.expires_s <= time.time():
-                    protocol.tell(EXPIRED)
+                    protocol.log_refusal(EXPIRED)
                     protocol.abort()
 
     def _connected(self) -> list[TlsProtocol]:
@@ -523,35 +523,35 @@ class TlsAcceptor:
         self, connection: socket.socket, address: tuple[str, int], make: Callable[[], LimitedProtocol]
     ) -> None:
         """Run a handshake. asyncio closes the socket on failure, so a duplicate is kept for sending the alert."""
-        tell = partial(self._refusals.tell, address[0], shown_address(*address))
+        log_refusal = partial(self._refusals.log_refusal, address[0], shown_address(*address))
         try:
             spare = connection.dup()
         except OSError as error:
             connection.close()
-            tell(handshake_fault(error))
+            log_refusal(handshake_fault(error))
             return
         with spare:
             try:
-                await self._handshake(connection, tell, make)
+                await self._handshake(connection, log_refusal, make)
             except Exception as error:  # bad input must end only this connection
-                tell(handshake_fault(error))
+                log_refusal(handshake_fault(error))
                 if isinstance(error, HandshakeError):
                     await _send_and_close(spare, error.final_bytes())
 
     def _make_protocol(
-        self, client_cas: frozenset[str], tell: Callable[[str], None], make: Callable[[], LimitedProtocol]
+        self, client_cas: frozenset[str], log_refusal: Callable[[str], None], make: Callable[[], LimitedProtocol]
     ) -> LimitedProtocol:
         """Create a protocol whose callbacks are set before `connection_made` runs."""
         protocol = make()
         if isinstance(protocol, TlsProtocol):
-            protocol.tell = tell
+            protocol.log_refusal = log_refusal
             protocol.is_trusted = partial(self._is_trusted, client_cas)
             protocol.claim = self._claim
             self._open.add(protocol)
         return protocol
 
     async def _handshake(
-        self, connection: socket.socket, tell: Callable[[str], None], make: Callable[[], LimitedProtocol]
+        self, connection: socket.socket, log_refusal: Callable[[str], None], make: Callable[[], LimitedProtocol]
     ) -> None:
         loop = asyncio.get_running_loop()
         if self._prepare:
@@ -559,7 +559,7 @@ class TlsAcceptor:
         context = self._certificates.context()
         crowded = len(self._handshakes) > HANDSHAKES_MAX // 2
         await loop.connect_accepted_socket(
-            partial(self._make_protocol, self._certificates.client_cas, tell, make),
+            partial(self._make_protocol, self._certificates.client_cas, log_refusal, make),
             connection,
             ssl=context,
             ssl_handshake_timeout=min(self._handshake_s, CROWDED_S) if crowded else self._handshake_s,

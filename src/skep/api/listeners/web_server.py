@@ -14,7 +14,7 @@ from starlette.datastructures import Headers
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.access import WEBSOCKET, Credential, Role, foreign_page, is_for_viewers, opens_page
+from skep.api.access import WEBSOCKET, Credential, Role, cross_site_error, is_for_viewers, opens_page
 from skep.api.error_body import Problem, problem_response
 from skep.api.errors import unauthorized
 from skep.api.limits import CONNECTIONS_MAX, Client, connection_fault
@@ -231,7 +231,7 @@ def _check_site(scope: Scope) -> Response | None:
         return _forbidden("the header host must be 127.0.0.1, localhost or [::1]: from other hosts, use ssh -L or TLS")
     if opens_page(scope.get("method", WEBSOCKET), scope["path"], scope["headers"]):
         return None
-    reason = foreign_page(scope["headers"], b"http")
+    reason = cross_site_error(scope["headers"], b"http")
     return _forbidden(reason) if reason else None
 
 

@@ -12,7 +12,7 @@ from skep.api.access import Credential, Role, RoleGuard, TlsPeer
 from skep.api.error_body import Problem, problem_response
 from skep.api.leadership import Leadership
 from skep.api.listeners.server import ServerTimeouts, listen_tcp, serve_on, shown_address
-from skep.api.listeners.tls import HANDSHAKE_S, Refusals, TlsAcceptor, TlsProtocol
+from skep.api.listeners.tls import HANDSHAKE_S, RefusalLog, TlsAcceptor, TlsProtocol
 from skep.api.peers.forwarding import ACCEPT_STALE, CLIENT, CREDENTIAL, ROLE, SENDER
 from skep.api.peers.keys import PeerKeys
 from skep.specs.endpoints import listen_address
@@ -35,7 +35,7 @@ class PeerServer:
         self._host, self._requested_port = listen_address(address)
         self._app = RoleGuard(gateway)
         keys = PeerKeys(leadership)
-        self._acceptor = TlsAcceptor(keys, Refusals(), HANDSHAKE_S, keys.update)
+        self._acceptor = TlsAcceptor(keys, RefusalLog(), HANDSHAKE_S, keys.update)
         self.port = 0
         self.on_introduction: Callable[[str], None] = lambda address: None
         """Is called with the peer address of each server that introduces itself."""

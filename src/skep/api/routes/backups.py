@@ -12,7 +12,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import may_change, until_stop, who
 from skep.api.routes.events import WAIT_S_MAX
 from skep.api.routes.volumes import Name
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.backups.transfers import Transfers
 from skep.model.backup_policy import While
 from skep.model.errors import Fault, InvalidError
@@ -107,12 +107,12 @@ class TransferCancelBody(Body):
 def backups_router(transfers: Transfers) -> APIRouter:
     """The routes below /v1/volumes/{name}."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    single = answer(Transfer)
+    single = response_schema(Transfer)
     _add_starts(router, transfers)
 
     @router.get(
         "/{name}/history",
-        response_model=answer(VolumeHistoryView),
+        response_model=response_schema(VolumeHistoryView),
         operation_id="volume_history",
         responses=problems(502),
     )
@@ -155,8 +155,8 @@ def backups_router(transfers: Transfers) -> APIRouter:
 def _add_starts(router: APIRouter, transfers: Transfers) -> None:
     """Add two routes for each kind of transfer: one that starts it, and one for its plan."""
     with_body = problems(415, 502)
-    starts: dict[str, Any] = {"response_model": answer(Transfer), "status_code": 201, "responses": with_body}
-    plans: dict[str, Any] = {"response_model": answer(TransferPlanView), "responses": with_body}
+    starts: dict[str, Any] = {"response_model": response_schema(Transfer), "status_code": 201, "responses": with_body}
+    plans: dict[str, Any] = {"response_model": response_schema(TransferPlanView), "responses": with_body}
 
     @router.post("/{name}/backup", operation_id="back_up_volume", **starts)
     async def back_up(name: str, request: Request, body: BackupBody | None = None) -> Transfer:

@@ -6,7 +6,7 @@ from skep.api.bodies import StrictRoute, Why
 from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.disks.disks import Disks
 from skep.model.cleaning import CleaningView
 from skep.model.views import Caller
@@ -28,7 +28,7 @@ def cleaning_router(disks: Disks) -> APIRouter:
 
     @router.post(
         "/{name}/clean",
-        response_model=answer(CleaningView),
+        response_model=response_schema(CleaningView),
         operation_id="clean_cluster",
         responses=problems(404, 409, 415, 502),
     )

@@ -6,7 +6,7 @@ from skep.api.bodies import AcceptBody, ActivateBody, DrainBody, RecoverBody, St
 from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import answer, answers
+from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.operations.nodes import Nodes
 from skep.controller.status.status import Status
@@ -24,13 +24,13 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
     """The routes below /v1/clusters."""
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(ClusterView), operation_id="clusters", tags=["status"])
+    @router.get("", response_model=list_schema(ClusterView), operation_id="clusters", tags=["status"])
     async def clusters() -> tuple[ClusterView, ...]:
         return await status.clusters()
 
     @router.get(
         "/{name}/export",
-        response_model=answer(ExportView),
+        response_model=response_schema(ExportView),
         operation_id="export_cluster",
         tags=["clusters"],
         responses=problems(404, 409, 502),
@@ -41,7 +41,7 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
 
     @router.post(
         "/{name}/accept",
-        response_model=answer(ClusterView),
+        response_model=response_schema(ClusterView),
         operation_id="accept_swarm",
         tags=["clusters"],
         responses=problems(404, 409, 415, 502),
@@ -52,7 +52,7 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
 
     @router.post(
         "/{name}/recover",
-        response_model=answer(RecoveryView),
+        response_model=response_schema(RecoveryView),
         operation_id="recover",
         tags=["clusters"],
         responses=problems(404, 409, 415, 502),
@@ -67,10 +67,10 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
 def nodes_router(nodes: Nodes) -> APIRouter:
     """The routes below /v1/nodes."""
     router = APIRouter(tags=["nodes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    change = answer(NodeChangeView)
+    change = response_schema(NodeChangeView)
     with_body = problems(415, 502)
 
-    @router.get("", response_model=answer(NodeListView), operation_id="list_nodes", name="nodes")
+    @router.get("", response_model=response_schema(NodeListView), operation_id="list_nodes", name="nodes")
     async def list_nodes(cluster: ClusterName = "") -> NodeListView:
         """List the nodes of one Swarm, or of all."""
         return await nodes.list(cluster)

@@ -6,7 +6,7 @@ from fastapi import APIRouter
 
 from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
-from skep.api.schemas import answer, answers
+from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.dry_runs import DryRuns
 from skep.model.spec import Key, Kind
 from skep.model.views import DryRun, PlanView
@@ -15,7 +15,7 @@ from skep.model.views import DryRun, PlanView
 def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
     """POST /{name}/COMMAND/plan and GET /{name}/commands."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
-    view = answer(PlanView)
+    view = response_schema(PlanView)
     with_body = problems(415)
 
     async def plan(name: str, request: DryRun) -> PlanView:
@@ -27,7 +27,7 @@ def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
         start, delete."""
         return await dry_runs.available(Key(kind, name))
 
-    @router.post("/{name}/delete/plan", response_model=answers(PlanView), operation_id=f"plan_{kind}_delete")
+    @router.post("/{name}/delete/plan", response_model=list_schema(PlanView), operation_id=f"plan_{kind}_delete")
     async def delete(
         name: str, cascade: bool = False, dissolve: bool = False, if_generation: IfGenerationQuery = None
     ) -> tuple[PlanView, ...]:

@@ -10,7 +10,7 @@ from fastapi.responses import StreamingResponse
 
 from skep.api.errors import COMMON_ERRORS, json_line
 from skep.api.requests import until_stop
-from skep.api.schemas import ENCODED_AT_ONCE, answer, answers, json_array, json_parts
+from skep.api.schemas import ENCODED_AT_ONCE, json_array, json_parts, list_schema, response_schema
 from skep.controller.status.status import Status
 from skep.model.errors import SkepError
 from skep.model.state import Event
@@ -48,7 +48,7 @@ def events_router(status: Status) -> APIRouter:
     """GET /v1/events and /v1/events/stream."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(Event), operation_id="events")
+    @router.get("", response_model=list_schema(Event), operation_id="events")
     async def events(
         request: Request,
         since: Annotated[int, Query(ge=0, le=SEQ_MAX)] = 0,
@@ -129,7 +129,7 @@ def _encode_events(found: Sequence[Event], after: int, key: str) -> Iterator[byt
             yield _encode_gap(Gap(after, event.seq))
         after = event.seq
         if key in ("", event.key):
-            body = answer(Event).model_validate(event).model_dump_json(by_alias=True)
+            body = response_schema(Event).model_validate(event).model_dump_json(by_alias=True)
             yield f"id: {event.seq}\ndata: {body}\n\n".encode()
 
 

@@ -9,7 +9,7 @@ from skep.api.bodies import ApplyBody, CheckBody, DeleteBody, FileBody, KindName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.file_parser import FileParser
 from skep.api.requests import who
-from skep.api.schemas import answers
+from skep.api.schemas import list_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.model.errors import Fault, InvalidError
@@ -30,7 +30,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
     """POST /v1/apply, /plan, /check and /delete."""
     router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
-    @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
+    @router.post("/apply", response_model=list_schema(ChangeView), operation_id="apply")
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await parser.read(_texts(body.files))
         generations = {required.key: required.generation for required in body.if_generations}
@@ -45,7 +45,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
         )
         return await commands.apply(files, Caller(who(request), body.why, body.if_generation), options)
 
-    @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
+    @router.post("/plan", response_model=list_schema(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
         options = ApplyOptions(
             _kind(body.kind),
@@ -61,7 +61,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
     async def check(body: CheckBody, large: Large = False) -> tuple[str, ...]:
         return await dry_runs.check(await parser.read(_texts(body.files)))
 
-    @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
+    @router.post("/delete", response_model=list_schema(ChangeView), operation_id="delete")
     async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
         check_orphan(body.orphan, cascade=body.cascade, dissolve=body.dissolve)
         files = await parser.read(_texts(body.files))
@@ -70,7 +70,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             return await commands.free_files(files, by)
         return await commands.delete_files(files, by, cascade=body.cascade, dissolve=body.dissolve)
 
-    @router.post("/delete/plan", response_model=answers(PlanView), operation_id="plan_delete")
+    @router.post("/delete/plan", response_model=list_schema(PlanView), operation_id="plan_delete")
     async def plan_delete(body: DeleteBody) -> tuple[PlanView, ...]:
         """Preview a deletion without changing anything. orphan must not be set."""
         if body.orphan:

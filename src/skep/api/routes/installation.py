@@ -12,7 +12,7 @@ from skep.api.file_parser import FileParser
 from skep.api.requests import who
 from skep.api.routes.backups import TIME_S_MAX
 from skep.api.routes.files import Large
-from skep.api.schemas import Body, answer, answers
+from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
 from skep.model.errors import RefusedError
@@ -85,27 +85,27 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
 
 
 def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationFeature]) -> None:
-    @router.post("/announce", response_model=answer(ExpectedServers), operation_id="announce_install")
+    @router.post("/announce", response_model=response_schema(ExpectedServers), operation_id="announce_install")
     async def announce() -> ExpectedServers:
         """Say that servers are about to change. For 30 minutes, a missing or different one is no new problem."""
         return await installed().servers.announce()
 
-    @router.get("/servers", response_model=answer(ExpectedServers), operation_id="get_expected_servers")
+    @router.get("/servers", response_model=response_schema(ExpectedServers), operation_id="get_expected_servers")
     async def expected() -> ExpectedServers:
         """Show the record of the last install."""
         return await installed().servers.expected()
 
-    @router.post("/servers", response_model=answer(ExpectedServers), operation_id="expect_servers")
+    @router.post("/servers", response_model=response_schema(ExpectedServers), operation_id="expect_servers")
     async def expect(body: ServersBody) -> ExpectedServers:
         """Say which servers an install has left. This ends its announcement."""
         return await installed().record_install(ExpectedServers(body.build, body.settings, setup=body.setup))
 
-    @router.post("/repositories/plan", response_model=answers(RepositoryDelivery), operation_id="plan_repositories")
+    @router.post("/repositories/plan", response_model=list_schema(RepositoryDelivery), operation_id="plan_repositories")
     async def plan(body: RepositoriesBody) -> Sequence[RepositoryDelivery]:
         """List the repositories that a delivery would change."""
         return await installed().repositories.plan(body.offers())
 
-    @router.post("/repositories", response_model=answers(RepositoryDelivery), operation_id="deliver_repositories")
+    @router.post("/repositories", response_model=list_schema(RepositoryDelivery), operation_id="deliver_repositories")
     async def deliver(body: RepositoriesBody, request: Request) -> Sequence[RepositoryDelivery]:
         """Test new secrets, and use those that open their repository. This can take minutes. See each `change`."""
         return await installed().repositories.deliver(body.offers(), who(request), may_create=body.may_create)
@@ -114,12 +114,12 @@ def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationF
 def _add_rebuild_routes(
     router: APIRouter, installed: Callable[[], InstallationFeature], pause: PauseFeature, parser: FileParser
 ) -> None:
-    @router.get("/pause", response_model=answer(PauseView), operation_id="get_site_pause")
+    @router.get("/pause", response_model=response_schema(PauseView), operation_id="get_site_pause")
     async def get_pause() -> PauseView:
         """Show whether the site is paused after a rebuild, and what a resume would start."""
         return await pause.view()
 
-    @router.post("/pause", response_model=answer(PauseView), operation_id="pause_site")
+    @router.post("/pause", response_model=response_schema(PauseView), operation_id="pause_site")
     async def pause_site(request: Request) -> PauseView:
         """Hold schedules, heartbeats and writes to repositories. A site that was resumed is not paused again."""
         rebuilds = installed().rebuilds
@@ -127,12 +127,12 @@ def _add_rebuild_routes(
             await rebuilds.begin()
         return await pause.view()
 
-    @router.post("/resume", response_model=answer(PauseView), operation_id="resume_site")
+    @router.post("/resume", response_model=response_schema(PauseView), operation_id="resume_site")
     async def resume_site(request: Request) -> PauseView:
         """End the pause. The site whose backups were restored must be gone."""
         return await pause.resume(who(request))
 
-    @router.post("/rebuild", response_model=answer(RebuildView), operation_id="prepare_rebuild")
+    @router.post("/rebuild", response_model=response_schema(RebuildView), operation_id="prepare_rebuild")
     async def prepare(body: RebuildBody, large: Large = False) -> RebuildView:
         """Choose backups and nodes for the volumes that no node has. The stacks' next deploys restore them first."""
         rebuilds = installed().rebuilds
@@ -140,7 +140,7 @@ def _add_rebuild_routes(
         stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
         return await rebuilds.prepare(stacks, body.stacks, body.start_empty, body.at_s or 0.0)
 
-    @router.post("/rebuild/finish", response_model=answer(RebuildView), operation_id="finish_rebuild")
+    @router.post("/rebuild/finish", response_model=response_schema(RebuildView), operation_id="finish_rebuild")
     async def finish() -> RebuildView:
         """Forget these choices, so that no later deploy restores anything."""
         await installed().rebuilds.finish()

@@ -11,7 +11,7 @@ from skep.api.leadership import Leadership
 from skep.api.peers.forwarding import probe
 from skep.api.peers.keys import PeerKeys
 from skep.api.requests import until_stop, who
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import UnavailableError
 from skep.model.leadership import LeaderView
@@ -46,14 +46,14 @@ def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRout
         own = plane.installed
         return replace(shown, build=own.build, settings=own.digest) if own else shown
 
-    @router.get("", response_model=answer(LeaderView), operation_id="leader")
+    @router.get("", response_model=response_schema(LeaderView), operation_id="leader")
     async def leader(request: Request) -> LeaderView:
         """Show which server leads, as this server sees it. A follower also checks that it can reach the leader."""
         if probed and not request.scope["state"].get("is_forwarded"):
             return with_setup(await probed())
         return with_setup(view())
 
-    @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
+    @router.post("/take", response_model=response_schema(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
         """Make this server the leader. Returns when it leads."""
         if leadership and not leadership.plane().is_ready():

@@ -8,7 +8,7 @@ from pydantic import Field
 from skep.api.bodies import IfGeneration, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import Body, answers
+from skep.api.schemas import Body, list_schema
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.model.lifecycle import Verb
 from skep.model.spec import Key, Kind
@@ -64,14 +64,14 @@ def lifecycle_router(lifecycle: Lifecycle, kind: Kind) -> APIRouter:
 
         router.post(
             f"/{{name}}/{verb}",
-            response_model=answers(ChangeView),
+            response_model=list_schema(ChangeView),
             operation_id=f"{verb}_{kind}",
             name=verb,
             description=_DESCRIPTIONS[verb] + entries,
         )(act_on_stack if kind is Kind.STACK else act)
         router.post(
             f"/{{name}}/{verb}/plan",
-            response_model=answers(PlanView),
+            response_model=list_schema(PlanView),
             operation_id=f"plan_{kind}_{verb}",
             name="preview",
             description="Preview the command without changing anything." + entries,

@@ -10,7 +10,7 @@ from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.routes.volumes import Name
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.maintenance.rounds import Rounds
 from skep.model.errors import Fault, InvalidError
 from skep.model.maintenance import COMMAND_S, REBOOT_S, Reboot, Round, RoundPlan, RoundRequest, Work, command_fault
@@ -77,9 +77,9 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
     router = APIRouter(tags=["clusters"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
     path = "/{name}/maintenance"
     with_body = problems(409, 415, 502)
-    changes: dict[str, Any] = {"response_model": answer(Round), "responses": with_body}
+    changes: dict[str, Any] = {"response_model": response_schema(Round), "responses": with_body}
 
-    @router.get(path, response_model=answer(Round), operation_id="get_maintenance", name="maintenance")
+    @router.get(path, response_model=response_schema(Round), operation_id="get_maintenance", name="maintenance")
     async def get(name: ClusterName) -> Round:
         """Show the cluster's present round of maintenance, or else its last one."""
         return await rounds.get(name)
@@ -89,7 +89,9 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
         """Start a round. The response comes as soon as it is stored."""
         return await rounds.start(body.to_request(name, request))
 
-    @router.post(f"{path}/plan", response_model=answer(RoundPlan), operation_id="plan_maintenance", responses=with_body)
+    @router.post(
+        f"{path}/plan", response_model=response_schema(RoundPlan), operation_id="plan_maintenance", responses=with_body
+    )
     async def plan_maintenance(name: ClusterName, body: MaintainBody, request: Request) -> RoundPlan:
         """Show what a round would do. Logs in to the hosts, and changes nothing."""
         return await rounds.plan(body.to_request(name, request))

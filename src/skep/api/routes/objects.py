@@ -8,7 +8,7 @@ from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRo
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing
 from skep.api.requests import may_change, who
-from skep.api.schemas import answer, answers
+from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.operations.volumes import Volumes
 from skep.controller.status.status import Status
@@ -27,18 +27,20 @@ def reading_router(status: Status, volumes: Volumes, kind: Kind, listing: Listin
     router = APIRouter(tags=[f"{kind}s"], responses=COMMON_ERRORS)
     named = problems(404)
 
-    @router.get("", response_model=answers(KeyView), operation_id=f"list_{kind}s")
+    @router.get("", response_model=list_schema(KeyView), operation_id=f"list_{kind}s")
     async def views(fresh: bool = False) -> Response:
         return json_line(*await listing.parts(kind, await status.listed(kind, fresh)))
 
-    @router.get("/{name}", response_model=answer(DescriptionView), operation_id=f"describe_{kind}", responses=named)
+    @router.get(
+        "/{name}", response_model=response_schema(DescriptionView), operation_id=f"describe_{kind}", responses=named
+    )
     async def view(name: str) -> DescriptionView:
         found = await status.view(Key(kind, name))
         values = {field.name: getattr(found, field.name) for field in fields(found)}
         return DescriptionView(**values, volumes=await volumes.of(Key(kind, name), found.cluster))
 
     @router.get(
-        "/{name}/history", response_model=answers(RevisionView), operation_id=f"{kind}_history", responses=named
+        "/{name}/history", response_model=list_schema(RevisionView), operation_id=f"{kind}_history", responses=named
     )
     async def history(name: str, request: Request) -> tuple[RevisionView, ...]:
         return await status.history(Key(kind, name), hidden=not may_change(request))
@@ -54,10 +56,10 @@ def reading_router(status: Status, volumes: Volumes, kind: Kind, listing: Listin
 def changing_router(commands: Commands, kind: Kind) -> APIRouter:
     """The commands that change one object."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
-    change = answer(ChangeView)
+    change = response_schema(ChangeView)
     with_body = problems(415)
 
-    @router.delete("/{name}", response_model=answers(ChangeView), operation_id=f"remove_{kind}")
+    @router.delete("/{name}", response_model=list_schema(ChangeView), operation_id=f"remove_{kind}")
     async def remove(
         name: str,
         request: Request,

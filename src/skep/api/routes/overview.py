@@ -12,7 +12,7 @@ from fastapi.responses import StreamingResponse
 from skep.api.errors import COMMON_ERRORS
 from skep.api.requests import until_stop
 from skep.api.routes.events import HEARTBEAT
-from skep.api.schemas import answer, json_array
+from skep.api.schemas import json_array, response_schema
 from skep.controller.status.status import Status
 from skep.model.errors import SkepError
 from skep.model.overview import Overview, OverviewChange, RemovedItems
@@ -56,7 +56,7 @@ def overview_router(status: Status) -> APIRouter:
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
     encoder = Encoder()
 
-    @router.get("", response_model=answer(Overview), operation_id="overview")
+    @router.get("", response_model=response_schema(Overview), operation_id="overview")
     async def overview() -> Response:
         """Problems, clusters, groups, nodes, services and replicas. An unreachable cluster has its last known data."""
         return Response(await encoder.encode(await status.overview()), media_type="application/json")

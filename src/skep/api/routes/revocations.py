@@ -10,7 +10,7 @@ from skep.api.bodies import StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.revocations import Revocation, Revocations
-from skep.api.schemas import Body, answer, answers
+from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.repository.events import EventLog
 from skep.model.errors import RefusedError
 
@@ -33,12 +33,12 @@ def revocations_router(event_log: EventLog, revocations: Revocations | None) -> 
             raise RefusedError("this server does not check for revoked certificates")
         return revocations
 
-    @router.get("", response_model=answers(Revocation), operation_id="list_revocations")
+    @router.get("", response_model=list_schema(Revocation), operation_id="list_revocations")
     async def revoked() -> list[Revocation]:
         """List the revoked names."""
         return await stored().certificates()
 
-    @router.post("", response_model=answer(Revocation), operation_id="revoke")
+    @router.post("", response_model=response_schema(Revocation), operation_id="revoke")
     async def revoke(body: RevokeBody, request: Request) -> Revocation:
         """Refuse all certificates of a name on every server, and close their connections."""
         if getattr(request.state, "credential", None) == Credential(body.name):
@@ -52,7 +52,7 @@ def revocations_router(event_log: EventLog, revocations: Revocations | None) -> 
         await event_log.announce(f"certificate/{body.name}", "Revoked", f"revoked by {who(request)}")
         return revocation
 
-    @router.delete("", response_model=answer(Revocation), operation_id="undo_revocation")
+    @router.delete("", response_model=response_schema(Revocation), operation_id="undo_revocation")
     async def undo(name: Annotated[str, Query(max_length=NAME_MAX)], request: Request) -> Revocation:
         """Accept the certificates of a name again."""
         revocation = await stored().undo(name)

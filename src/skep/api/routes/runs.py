@@ -14,7 +14,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import may_change, until_stop, who
 from skep.api.routes.events import WAIT_S_MAX
 from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
-from skep.api.schemas import Body, answer, answers
+from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import ScheduleViews
@@ -69,10 +69,10 @@ class RunBody(CancelBody):
 def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
     """The routes below /v1/workloads/{name}/runs."""
     router = APIRouter(tags=["runs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    single = answer(Run)
+    single = response_schema(Run)
     with_body = problems(415, 502)
 
-    @router.get("/{name}/runs", response_model=answers(Run), operation_id="list_runs", name="runs")
+    @router.get("/{name}/runs", response_model=list_schema(Run), operation_id="list_runs", name="runs")
     async def list_runs(name: str, request: Request) -> list[Run]:
         """List the active and the kept runs of a workload, newest first."""
         return [_shown(run, request) for run in await runs.listed(name)]
@@ -82,7 +82,9 @@ def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
         """Run the workload's command, or another one, once. The response comes as soon as the run is stored."""
         return await runs.start((body or RunBody()).to_request(name, request))
 
-    @router.post("/{name}/runs/plan", response_model=answer(RunPlanView), operation_id="plan_run", responses=with_body)
+    @router.post(
+        "/{name}/runs/plan", response_model=response_schema(RunPlanView), operation_id="plan_run", responses=with_body
+    )
     async def plan(name: str, request: Request, body: RunBody | None = None) -> RunPlanView:
         """Show what a run would use, and whether it would be refused. Changes nothing."""
         return await runs.plan((body or RunBody()).to_request(name, request))
@@ -128,7 +130,7 @@ def jobs_router(schedules: ScheduleViews) -> APIRouter:
     """The route /v1/jobs."""
     router = APIRouter(tags=["workloads"], route_class=StrictRoute, responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(ScheduleView), operation_id="list_jobs", name="jobs")
+    @router.get("", response_model=list_schema(ScheduleView), operation_id="list_jobs", name="jobs")
     async def list_jobs() -> list[ScheduleView]:
         """List the workloads that have a schedule, with their last result and their next run."""
         return await schedules.list()

@@ -9,7 +9,7 @@ from pydantic import Field
 from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, Count, IfGeneration, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import Body, answer, answers
+from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.stacks.service_changes import ServiceChange, ServiceChanges, ServiceFieldsView
@@ -45,12 +45,14 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     with_body = problems(415, 502)
 
-    @router.get("/{name}/change", response_model=answers(ServiceFieldsView), operation_id="list_stack_fields")
+    @router.get("/{name}/change", response_model=list_schema(ServiceFieldsView), operation_id="list_stack_fields")
     async def fields(name: str) -> list[ServiceFieldsView]:
         """List the images and counts that a change starts from."""
         return await changes.fields(name)
 
-    @router.post("/{name}/change", response_model=answer(ChangeView), operation_id="change_stack", responses=with_body)
+    @router.post(
+        "/{name}/change", response_model=response_schema(ChangeView), operation_id="change_stack", responses=with_body
+    )
     async def change(name: str, body: StackChangeBody, request: Request) -> ChangeView:
         """Deploy the stack with other tags or counts. The next deploy of its files restores their values."""
         file, generation = await changes.file(name, body.changes())
@@ -58,7 +60,10 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
         return (await commands.apply([file], by, ApplyOptions(Kind.STACK, is_from_store=True)))[0]
 
     @router.post(
-        "/{name}/change/plan", response_model=answer(PlanView), operation_id="plan_stack_change", responses=with_body
+        "/{name}/change/plan",
+        response_model=response_schema(PlanView),
+        operation_id="plan_stack_change",
+        responses=with_body,
     )
     async def plan(name: str, body: StackChangeBody) -> PlanView:
         """Preview the change without storing anything."""

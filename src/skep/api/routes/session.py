@@ -15,7 +15,7 @@ from skep.api.leadership import Leadership
 from skep.api.listeners.web_server import FLAG, WebServer
 from skep.api.requests import may_change, who
 from skep.api.revocations import Revocations
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 
@@ -53,7 +53,7 @@ def session_router(
     """GET /v1/session and POST /v1/web/link. `web` is None if the page's listener is turned off."""
     router = APIRouter(tags=["web"], route_class=StrictRoute, responses=COMMON_ERRORS)
 
-    @router.get("/session", response_model=answer(Session), operation_id="session", responses=problems(401))
+    @router.get("/session", response_model=response_schema(Session), operation_id="session", responses=problems(401))
     async def session(request: Request) -> Session:
         """Describe the client and the server."""
         info = plane.server.info
@@ -62,7 +62,9 @@ def session_router(
         role: Literal["admin", "viewer"] = "admin" if may_change(request) else "viewer"
         return Session(who(request), role, hostname, info.controller, info.version, leadership is not None, servers)
 
-    @router.post("/web/link", response_model=answer(Link), operation_id="web_link", responses=problems(409, 415))
+    @router.post(
+        "/web/link", response_model=response_schema(Link), operation_id="web_link", responses=problems(409, 415)
+    )
     async def link(body: LinkBody, request: Request) -> Link:
         """Create a link to the web page. Works only on the Unix socket, so that no client can prolong its access."""
         if not getattr(request.state, "on_unix_socket", False):

@@ -16,7 +16,7 @@ from skep.api.requests import may_change, until_stop, who
 from skep.api.routes.backups import TIME_S_MAX, transfer_id
 from skep.api.routes.events import WAIT_S_MAX
 from skep.api.routes.volumes import Name
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.errors import Fault, InvalidError
 from skep.model.sets import (
@@ -91,8 +91,8 @@ class StackCancelBody(Body):
 def sets_router(transfers: StackTransfers) -> APIRouter:
     """Routes below /v1/stacks/{name}."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    single = answer(StackTransfer)
-    listed = answer(StackBackupsView)
+    single = response_schema(StackTransfer)
+    listed = response_schema(StackBackupsView)
     for body_type in (StackBackupBody, StackRestoreBody, StackDrillBody):
         _add_start(router, transfers, body_type)
 
@@ -133,7 +133,7 @@ def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> 
 
     @router.post(
         f"/{{name}}/{kind}",
-        response_model=answer(StackTransfer),
+        response_model=response_schema(StackTransfer),
         status_code=201,
         operation_id=f"start_stack_{kind}",
         responses=errors,
@@ -144,7 +144,7 @@ def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> 
 
     @router.post(
         f"/{{name}}/{kind}/plan",
-        response_model=answer(StackTransferPlanView),
+        response_model=response_schema(StackTransferPlanView),
         operation_id=f"plan_stack_{kind}",
         responses=errors,
     )

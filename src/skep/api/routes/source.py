@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request
 from skep.api.bodies import StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.source.source import Source
 from skep.model.commit import branch_fault
 from skep.model.errors import Fault, InvalidError, NotFoundError
@@ -31,7 +31,7 @@ def source_router(source: Source | None) -> APIRouter:
     """The routes below /v1/source. `source` is None unless the settings have one."""
     router = APIRouter(tags=["source"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
     with_body = problems(409, 415, 502)
-    changes: dict[str, Any] = {"response_model": answer(SourceView), "responses": with_body}
+    changes: dict[str, Any] = {"response_model": response_schema(SourceView), "responses": with_body}
 
     def configured() -> Source:
         if source is None:
@@ -40,12 +40,14 @@ def source_router(source: Source | None) -> APIRouter:
             )
         return source
 
-    @router.get("", response_model=answer(SourceView), operation_id="get_source", name="source")
+    @router.get("", response_model=response_schema(SourceView), operation_id="get_source", name="source")
     async def get() -> SourceView:
         """Show the newest commit that skep has read, and the state of its stacks. Does not contact the git server."""
         return await configured().view()
 
-    @router.post("/plan", response_model=answer(SourcePlanView), operation_id="plan_source", responses=with_body)
+    @router.post(
+        "/plan", response_model=response_schema(SourcePlanView), operation_id="plan_source", responses=with_body
+    )
     async def plan(body: SourcePlanBody | None = None) -> SourcePlanView:
         """Fetch a branch, and show what a sync of its newest commit would do. Changes nothing."""
         branch = body.branch if body else None

@@ -18,7 +18,7 @@ from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, Ma
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
-from skep.api.schemas import Body, answer, answers
+from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.operations.logs.previous import PreviousLogs
@@ -138,7 +138,7 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
         async with parses:
             return await asyncio.to_thread(_read, name, body)
 
-    @router.post("/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack")
+    @router.post("/{name}/deploy", response_model=response_schema(StackDeployResult), operation_id="deploy_stack")
     async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
         """Create or update a stack from stack files."""
         file, stack = await read(name, body)
@@ -148,7 +148,7 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
             (change,) = await commands.apply([file], Caller(who(request), body.why, body.if_generation), options)
         return StackDeployResult(change, _warnings(stack, change.stack))
 
-    @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
+    @router.post("/{name}/plan", response_model=response_schema(StackPlanResult), operation_id="plan_stack")
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
         """Preview a deploy without changing anything."""
         file, stack = await read(name, body)
@@ -166,7 +166,7 @@ def unmanaged_router(status: Status) -> APIRouter:
     """GET /v1/unmanaged-stacks."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
+    @router.get("", response_model=list_schema(UnmanagedStackView), operation_id="list_unmanaged_stacks")
     async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
         """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
         return await status.unmanaged()
@@ -178,14 +178,14 @@ def deliveries_router(deliveries: Deliveries) -> APIRouter:
     """GET /v1/deliveries, and POST /v1/deliveries/{name}/confirm."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(DeliveryView), operation_id="list_deliveries")
+    @router.get("", response_model=list_schema(DeliveryView), operation_id="list_deliveries")
     async def list_deliveries() -> tuple[DeliveryView, ...]:
         """List the version of each stack that an installation's folder last sent."""
         return await deliveries.views()
 
     @router.post(
         "/{name}/confirm",
-        response_model=answer(DeliveryView),
+        response_model=response_schema(DeliveryView),
         operation_id="confirm_delivery",
         responses=problems(404, 409, 415),
     )
@@ -202,7 +202,7 @@ def services_router(
     """GET /v1/stacks/{name}/services and /logs."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS | problems(404))
 
-    @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
+    @router.get("/{name}/services", response_model=list_schema(StackServiceView), operation_id="list_stack_services")
     async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
         """List the services with their replicas. service: only this one; may be repeated."""
         members = _select_services(await status.view(Key(Kind.STACK, name)), service)

@@ -8,9 +8,9 @@ from pydantic.alias_generators import to_pascal
 
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.file_parser import FileParser
-from skep.api.listing import Texts, reference_body, reference_text
+from skep.api.listing import ViewTextCache, reference_body, reference_text
 from skep.api.requests import who
-from skep.api.schemas import answer
+from skep.api.schemas import response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError, UnavailableError
@@ -57,8 +57,12 @@ def submit_router(commands: Commands, parser: FileParser) -> APIRouter:
     @router.post(
         "",
         operation_id="submit",
-        response_model=answer(ChangeView),
-        responses={**COMMON_ERRORS, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
+        response_model=response_schema(ChangeView),
+        responses={
+            **COMMON_ERRORS,
+            **problems(409, 502),
+            201: {"model": response_schema(ChangeView), "description": "Created"},
+        },
         openapi_extra=_BODY,
     )
     async def submit(request: Request, response: Response, resolve: bool = False) -> ChangeView:
@@ -82,7 +86,7 @@ def reference_status_router(plane: ControlPlane, *, is_new_term: bool) -> APIRou
     Requests that have waited for a new leader arrive before its first observations, so they wait for those too.
     """
     router = APIRouter(tags=["reference"])
-    texts = Texts(reference_text)
+    texts = ViewTextCache(reference_text)
 
     @router.get("", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
     async def status() -> Response:

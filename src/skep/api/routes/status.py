@@ -6,7 +6,7 @@ from fastapi import APIRouter, Response
 
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing, only
-from skep.api.schemas import answer, json_array
+from skep.api.schemas import json_array, response_schema
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Server
 from skep.model.images import ImageName
@@ -37,11 +37,11 @@ def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
     """GET /v1/status."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answer(Status), operation_id="status")
+    @router.get("", response_model=response_schema(Status), operation_id="status")
     async def status(fresh: bool = False) -> Response:
         listed = await plane.status.listed(None, fresh)
         groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
-        server = answer(Info).model_validate(plane.server.info).model_dump_json(by_alias=True).encode()
+        server = response_schema(Info).model_validate(plane.server.info).model_dump_json(by_alias=True).encode()
         last = b',"problems":%b}' % await json_array(await plane.status.problems())
         return json_line(
             b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
@@ -54,7 +54,7 @@ def images_router(server: Server) -> APIRouter:
     """POST /v1/images/{which}."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS | problems(404, 409, 502))
 
-    @router.post("/{which}", response_model=answer(Image), operation_id="build_image")
+    @router.post("/{which}", response_model=response_schema(Image), operation_id="build_image")
     async def build_image(which: ImageName) -> Image:
         return Image(await server.build_image(which))
 

@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query
 
 from skep.api.errors import COMMON_ERRORS
-from skep.api.schemas import answers
+from skep.api.schemas import list_schema
 from skep.controller.urls import Urls
 from skep.model.urls import UrlView
 
@@ -14,7 +14,7 @@ def urls_router(urls: Urls) -> APIRouter:
     """GET /v1/urls."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
-    @router.get("", response_model=answers(UrlView), operation_id="probe_urls")
+    @router.get("", response_model=list_schema(UrlView), operation_id="probe_urls")
     async def probe(service: Annotated[tuple[str, ...], Query()] = ()) -> tuple[UrlView, ...]:
         """Probe the URLs of these workloads now. Those without one are left out. The response can take 20 s."""
         return await urls.probe(service)

@@ -9,7 +9,7 @@ from skep.api.bodies import StrictRoute, Why
 from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
-from skep.api.schemas import Body, answer
+from skep.api.schemas import Body, response_schema
 from skep.controller.operations.volumes import Volumes
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 
@@ -51,10 +51,10 @@ class RemovalBody(VolumeBody):
 def volumes_router(volumes: Volumes) -> APIRouter:
     """The routes below /v1/volumes."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    change = answer(VolumeChangeView)
+    change = response_schema(VolumeChangeView)
     with_body = problems(415, 502)
 
-    @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes", name="volumes")
+    @router.get("", response_model=response_schema(VolumeListView), operation_id="list_volumes", name="volumes")
     async def list_volumes(cluster: ClusterName = "") -> VolumeListView:
         """List the local volumes of one Swarm, or of all, with their nodes."""
         return await volumes.list(cluster)

@@ -8,7 +8,7 @@ from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.spec_files import read_files, read_specs, show_plans, store
+from skep.cli.spec_files import apply_files, read_files, read_specs, show_plans
 from skep.cli.stack_files import StackFlags
 
 NOTHING_TO_DELETE = "Nothing to delete: the objects in these files do not exist."
@@ -42,7 +42,7 @@ def apply(
       skep apply -f stack.yml --stack shop --adopt
     """
     body = {"files": read_specs(names, StackFlags(**stack_flags)), "resolve": resolve}
-    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
+    apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
 def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str, **stack_flags: Any) -> int:
@@ -124,7 +124,7 @@ def commit(
       skep group commit workers.json --wait
     """
     body = {"files": read_files([file]), "kind": kind}
-    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
+    apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
 # --- workload submit
@@ -188,7 +188,7 @@ def submit(
     try:
         asked = {"resolve": True} if resolve else {}
         body = {"files": files, "kind": "workload", **asked}
-        store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
+        apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
     except ServerRefusalError as error:
         raise CommandError(with_option_names(str(error))) from error
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 
 from skep.certificates.ca import Use, wanted
-from skep.certificates.folder import CertificateFolder, Listed
+from skep.certificates.folder import CertificateFolder, ListedCertificate
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
@@ -220,7 +220,7 @@ def _check(found: Sequence[View], within_days: int) -> None:
         raise CommandError("\n".join(faults))
 
 
-def _view(listed: Listed, now_s: float) -> View:
+def _view(listed: ListedCertificate, now_s: float) -> View:
     """The JSON form of a certificate. `daysLeft` counts whole days."""
     return {
         "name": listed.name,
@@ -237,7 +237,7 @@ def _view(listed: Listed, now_s: float) -> View:
     }
 
 
-def _report(made: Sequence[Listed], form: str, done: str, nothing: str = "") -> None:
+def _report(made: Sequence[ListedCertificate], form: str, done: str, nothing: str = "") -> None:
     now_s = time.time()
     emit(
         [_view(listed, now_s) for listed in made],
@@ -246,7 +246,7 @@ def _report(made: Sequence[Listed], form: str, done: str, nothing: str = "") -> 
     )
 
 
-def _summary(listed: Listed) -> str:
+def _summary(listed: ListedCertificate) -> str:
     if listed.use == "ca":
         return f"in {listed.path}"
     role = f" ({listed.role})" if listed.role else ""

@@ -11,7 +11,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, NoServerError, ServerRefusalError, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, emit, moment, show
-from skep.cli.settings_flags import Flag, check_store, given, settings_of
+from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
 from skep.cli.spec_files import post_files, read_specs
 from skep.cli.stack_files import StackFlags
 from skep.model.timetable import first_due_times_s
@@ -94,7 +94,7 @@ def _parsed(files: list[dict[str, str]]) -> list[str]:
 
 def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
     """Name, value and source of every setting."""
-    flagged = given(flags)
+    flagged = given_flags(flags)
     filed = _in_file(str(settings.config))
     rows = []
     for row in SETTINGS:

@@ -15,7 +15,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import Table, say, show_whole
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
 from skep.cli.terminal_echo import TerminalEcho
-from skep.installation.folder import Folder, shown
+from skep.installation.folder import Folder, display_path
 from skep.installation.proxy_stack import DNS_ADVICE
 from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import key_path
@@ -192,6 +192,6 @@ def _summary(folder: Folder, *, has_proxy: bool) -> list[str]:
         f"Its key is {key_path(folder.marker, os.environ)}",
         "Keep a copy of the key, such as in a password manager. Without it, nobody can read the folder's secrets.",
         "",
-        f"Next: skep install {shlex.quote(shown(folder.path))}",
+        f"Next: skep install {shlex.quote(display_path(folder.path))}",
         *([DNS_ADVICE] if has_proxy else []),
     ]

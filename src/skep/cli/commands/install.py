@@ -15,7 +15,7 @@ from skep.cli.install.rebuild import RESUME, Rebuilder
 from skep.cli.install.source import Handover, ignore_warnings
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
-from skep.installation.folder import Folder, shown
+from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
@@ -101,7 +101,7 @@ def _run_installer(
     finally:
         if folder.marker != before:
             commit = "Unless this is a rehearsal, commit" if allowed.restore else "Commit"
-            say(f"{commit} {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
+            say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, allowed: Consent) -> Handover:

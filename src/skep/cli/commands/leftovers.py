@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.commands.plugins import ANSWERING, Plugin, asked, plugins_folder
+from skep.cli.commands.plugins import ANSWERING, Plugin, plugins_folder, probe_plugins
 from skep.cli.errors import CommandError, NoServerError
 from skep.cli.output import Table, emit, show
 from skep.infrakit.cli import client, json_text, log
@@ -44,7 +44,7 @@ def leftovers(client: Client, group: str, form: str) -> None:
       skep plugin leftovers workers -o json
     """
     folder = plugins_folder()
-    plugins = asked(folder)
+    plugins = probe_plugins(folder)
     sources = [plugin for plugin in plugins if _implements(plugin, "Instance")]
     faults = [f"could not ask {plugin.name}: {plugin.detail}" for plugin in plugins if plugin.state != ANSWERING]
     if not sources:

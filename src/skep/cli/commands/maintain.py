@@ -101,7 +101,7 @@ def _start(client: Client, path: str, options: Mapping[str, Any], form: str) -> 
     fields = {key: options[key] for key in ("run", "reboot", "nodes", "ignore", "force", "why")}
     fields |= {"timeoutSeconds": options["timeout_s"], "rebootTimeoutSeconds": options["reboot_timeout_s"]}
     body = {key: value for key, value in fields.items() if value is not None}
-    client.tells_waits = False  # a healthy server needs seconds for its logins
+    client.announces_waits = False  # a healthy server needs seconds for its logins
     plan = client.post(f"{path}/plan", body, PLAN_S)
     if options["dry_run"] or plan["obstacles"]:
         emit(plan, form, lambda: [*_plan_lines(plan), UNCHANGED])

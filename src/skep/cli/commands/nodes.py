@@ -134,7 +134,7 @@ def _request_drain(client: Client, name: str, body: View, repository: str, *, mo
         raise CommandError("--to is used only with --move-data")
     if not move_data:
         return dict(client.post(_path(name, "drain"), body))
-    client.tells_waits = False  # a healthy server needs seconds for each volume
+    client.announces_waits = False  # a healthy server needs seconds for each volume
     return dict(client.post(_path(name, "drain"), {**body, "moveData": True, "repository": repository}, MEASURE_S))
 
 

@@ -78,7 +78,7 @@ def _endpoints(folder: Path) -> list[discovery.Endpoint]:
         raise CommandError(f"can't read {folder}: {error.strerror}") from error
 
 
-def asked(folder: Path) -> list[Plugin]:
+def probe_plugins(folder: Path) -> list[Plugin]:
     """All plugins in the folder, each after a handshake."""
     return [Plugin(endpoint.name, endpoint.address).ask() for endpoint in _endpoints(folder)]
 
@@ -116,7 +116,7 @@ def ls(form: str) -> None:
       skep plugin ls -o json
     """
     folder = plugins_folder()
-    found = asked(folder)
+    found = probe_plugins(folder)
     data = [
         {
             "name": plugin.name,

@@ -8,7 +8,7 @@ import tty
 
 from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, printing, say, show
-from skep.installation.folder import Folder, shown
+from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import STORE_KEY_BYTES, Secrets, previous_files, secret_names
 from skep.model.folder import STORE_KEY
 
@@ -48,7 +48,9 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
     if name == STORE_KEY and len(value) < STORE_KEY_BYTES:
         raise CommandError(f"the key of a store has at least {STORE_KEY_BYTES} bytes")
     kept = secrets.put(name, value, replace=replace)
-    say(f"Wrote {shown(secrets.path(name))}.", *([f"The previous file is {shown(kept)}."] if kept else []))
+    say(
+        f"Wrote {display_path(secrets.path(name))}.", *([f"The previous file is {display_path(kept)}."] if kept else [])
+    )
 
 
 def get(name: str, path: str | None, previous: bool) -> None:
@@ -94,7 +96,7 @@ def rm(name: str, path: str | None) -> None:
     if name == STORE_KEY:
         raise CommandError(_PROTECTED)
     kept = Secrets.unlock(Folder.open(path)).remove(name)
-    say(f"Removed the secret {name}. Its file is now {shown(kept)}.")
+    say(f"Removed the secret {name}. Its file is now {display_path(kept)}.")
 
 
 def _read_value(name: str, *, raw: bool) -> bytes:

@@ -50,7 +50,7 @@ def plan(client: Client, branch: str | None, form: str) -> int:
       skep source plan
       skep source plan --branch renovate/postgres
     """
-    client.tells_waits = False
+    client.announces_waits = False
     found = client.post(f"{PATH}/plan", {"branch": branch}, PLAN_S)
     emit(found, form, lambda: [*plan_lines(found)])
     flush()

@@ -9,7 +9,7 @@ from typing import Any
 
 from skep.cli.client import Client
 from skep.cli.output import emit, plain
-from skep.cli.spec_files import read_stack, store
+from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.cli.values import split_commas
 from skep.cli.wait import check_detach
@@ -54,7 +54,7 @@ def deploy(
     if with_registry_auth:
         stack = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}
-    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
+    apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
 
 
 def _logins(stack: dict[str, Any]) -> dict[str, str]:

@@ -7,7 +7,7 @@ from skep.cli.output import emit, flush, plain
 from skep.cli.settings_flags import Flag, settings_of
 
 if TYPE_CHECKING:
-    from skep.server.store_commands import Moved
+    from skep.server.store_commands import MoveResult
 
 
 def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> None:
@@ -36,7 +36,7 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
     sys.stderr.writelines(f"{plain(note)}\n" for note in _notes(done))
 
 
-def _notes(done: "Moved") -> list[str]:
+def _notes(done: "MoveResult") -> list[str]:
     """Say where the groups on one host live, and how to keep their machines."""
     notes = [
         f"The machines of {'groups' if len(groups) > 1 else 'group'} {', '.join(groups)} live on server {server}."

@@ -11,7 +11,7 @@ from skep.cli.settings_flags import Flag, settings_of
 from skep.system.folders import absolute, state_dir
 
 if TYPE_CHECKING:
-    from skep.store.backup import Copied
+    from skep.store.backup import BackupResult
 
 
 def back_up(file: str, form: str, **flags: Flag) -> None:
@@ -97,7 +97,7 @@ def _names_a_store(flags: dict[str, Flag]) -> bool:
     return bool(re.search(r"""^\s*["']?store["']?\s*=""", text, re.MULTILINE))
 
 
-def _report(done: "Copied", form: str, what: str) -> None:
+def _report(done: "BackupResult", form: str, what: str) -> None:
     view = {"path": str(done.path), "specs": done.specs, "files": done.files}
     noun = "spec" if done.specs == 1 else "specs"
     emit(view, form, lambda: [f"{what}: {done.specs} {noun}"])

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from skep.cli.output import say
-from skep.cli.settings_flags import Flag, check_store, given, settings_of
+from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
 from skep.settings import SETTINGS
 from skep.system.folders import expanded
 from skep.system.server_socket import SYSTEM_STATE_DIR
@@ -43,7 +43,7 @@ def systemd_unit(**flags: Flag) -> None:
     settings = settings_of(flags)
     check_store(settings)
     words = [str(Path(sys.argv[0]).absolute()), "serve"]
-    values = given(flags)
+    values = given_flags(flags)
     for setting in SETTINGS:
         value = values.get(setting.name, ())
         items = value if isinstance(value, tuple) else (value,)

@@ -15,7 +15,7 @@ from skep.cli.output import say
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.uninstaller import Uninstaller
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.specs.endpoints import SshTarget
 from skep.system.folders import absolute, home_folder
 
@@ -43,7 +43,7 @@ def uninstall(
         with closing(installed_servers([server])) as client:
             return open_work(client, name)
 
-    visit = Visit(folder, connected, lock_holder("uninstall"), locks=not dry_run)
+    visit = HostVisit(folder, connected, lock_holder("uninstall"), locks=not dry_run)
     uninstaller = Uninstaller(visit, Terminal(is_confirmed=confirmed), ask, file, force, overwrite, dry_run)
     with interruptible():
         has_changes = asyncio.run(uninstaller.run())

@@ -55,7 +55,7 @@ class ApiLeader:
             client = installed_servers(servers)
             self._clients[key] = client
             client.on_stale = reject_stale
-            client.tells_waits = False
+            client.announces_waits = False
         return self._clients[key]
 
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:

@@ -17,7 +17,7 @@ from skep.model.errors import did_you_mean
 from skep.model.installation import HostState
 from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
-from skep.planner.sets.gaps import Holdings, gaps
+from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 
@@ -73,7 +73,7 @@ class Rebuilder:
         nodes = [*map(_node, hosts)]
         repositories = [*self._settings.repositories.values()]
         addresses = [name for node in nodes for name in (node.addr, node.hostname)]
-        lost = [*map(str, gaps(Holdings(self._specs, self._workloads, repositories, addresses, self._covered)))]
+        lost = [*map(str, gaps(ClusterContents(self._specs, self._workloads, repositories, addresses, self._covered)))]
         self._shown_gaps = lost
         data = [
             f"{cover.volume}: restore from repository {cover.repository}, unless a node has it"

@@ -7,7 +7,7 @@ from skep.cli.output import emit, plain
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.recovery import recover
-from skep.installation.visit import Visit
+from skep.installation.visit import HostVisit
 from skep.planner.installation.recovery import Recovery
 
 
@@ -18,7 +18,7 @@ def recover_installation(manager: str, why: str, form: str, *, confirmed: bool) 
     """
     folder = Folder.open(None)
     holder = lock_holder("recover")
-    visit = Visit(folder, connected, holder, locks=confirmed)
+    visit = HostVisit(folder, connected, holder, locks=confirmed)
     name = folder.marker.name
     note = f"{holder}: {why}" if why else holder
     with interruptible():

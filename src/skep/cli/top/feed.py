@@ -46,7 +46,7 @@ class Feed:
         self._heard_s = 0.0
         self._is_stale = False
         client.on_stale = lambda _: None  # the banner shows the age
-        client.tells_waits = False
+        client.announces_waits = False
         self._error: Exception | None = None
         self._started = threading.Event()
         self._page_changed = threading.Event()

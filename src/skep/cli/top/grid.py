@@ -6,7 +6,7 @@ from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 
-from skep.cli.output import cells
+from skep.cli.output import display_width
 from skep.cli.tables import url_text
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Item, Search
@@ -119,14 +119,16 @@ class Matrix(Grid):
         self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
         # In narrow columns, the group's name appears only in the line above.
         self._names = [
-            node["name"] if cells(node["name"]) <= self._column else node["name"].removeprefix(f"{node['group']}-")
+            node["name"]
+            if display_width(node["name"]) <= self._column
+            else node["name"].removeprefix(f"{node['group']}-")
             for node in self._nodes
         ]
 
     @property
     def fits(self) -> bool:
         """Whether the columns are wide enough for every node's name, wrapped."""
-        return all(max(COLUMN_MIN, cells(name) / NAME_LINES_MAX) <= self._column for name in self._names)
+        return all(max(COLUMN_MIN, display_width(name) / NAME_LINES_MAX) <= self._column for name in self._names)
 
     def _row(self, label: list[Line], columns: list[list[Line]]) -> list[Line]:
         return beside([(label, self.label_width + 1), *((column, self._column) for column in columns)])
@@ -230,7 +232,7 @@ class Fleet(Grid):
     def _tile(self, id: str, selected: bool, highlight: str) -> list[Line]:
         node = self._overview.nodes[id]
         width = self._tile_width
-        status = node_status(self._overview, node, width - cells(node["name"]) - 1)
+        status = node_status(self._overview, node, width - display_width(node["name"]) - 1)
         name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), status]
         figures = _tile_figures(_resource_values(node), width)
         if node.get("disk"):

@@ -5,7 +5,7 @@ import time
 from abc import ABC, abstractmethod
 from functools import lru_cache, partial
 
-from skep.cli.output import cells
+from skep.cli.output import display_width
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.pane import Pane
 from skep.cli.top.state import DESCRIBED, HEALTHY, Item, Overview, Search, State, Subject, is_shown
@@ -293,8 +293,8 @@ class _ReplicaTable:
             key=lambda replica: (replica["state"] in HEALTHY, replica["service"], len(replica["id"]), replica["id"]),
         )
         self.rows = [(replica["id"],) for replica in self._replicas]
-        self._name_width = 2 + max([len("REPLICA"), *(cells(id) for (id,) in self.rows)])
-        self._node_width = 2 + max([len("NODE"), *map(cells, nodes.values())])
+        self._name_width = 2 + max([len("REPLICA"), *(display_width(id) for (id,) in self.rows)])
+        self._node_width = 2 + max([len("NODE"), *map(display_width, nodes.values())])
 
     def header(self) -> Line:
         return [(GREY, f"{'REPLICA':<{self._name_width}}{'NODE':<{self._node_width}}STATE         SINCE  RESTARTS")]

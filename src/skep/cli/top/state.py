@@ -12,7 +12,7 @@ from operator import itemgetter
 from sys import intern
 from typing import Any, TypeVar
 
-from skep.cli.output import cells, plain
+from skep.cli.output import display_width, plain
 
 T = TypeVar("T")
 Item = dict[str, Any]
@@ -91,7 +91,7 @@ class Overview:
             new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
         if new.nodes is not self.nodes:
             new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")
-            new.name_widths = {id: cells(node["name"]) for id, node in new.nodes.items()}
+            new.name_widths = {id: display_width(node["name"]) for id, node in new.nodes.items()}
         new._update_replicas(message["replicas"], removed.get("replicas", ()), checkpoint)
         new._update_problems(message["problems"], removed.get("problems", ()), message["atSeconds"])
         new.notable_nodes = new._rank_nodes()

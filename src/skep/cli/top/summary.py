@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from functools import lru_cache
 
-from skep.cli.output import cells, localised
+from skep.cli.output import display_width, localised
 from skep.cli.top.state import Item, Overview, State, section_of
 from skep.cli.top.symbols import HEADINGS, RESOURCES, SIGNS, ready_count
 from skep.cli.top.text import (
@@ -107,7 +107,7 @@ class ProblemList:
         self._problems = problems
         self._width = width
         self._complete = complete
-        self._name_width = min(36, max((cells(problem["name"]) for problem in problems), default=0) + 8)
+        self._name_width = min(36, max((display_width(problem["name"]) for problem in problems), default=0) + 8)
 
     def draw(self, row: int, selected: str) -> list[Line]:
         problem = self._problems[row]
@@ -188,7 +188,7 @@ def unmanaged_lines(stacks: Sequence[Item], row: int, selected: str, width: int)
     stack = stacks[row]
     heading = [] if row else wrap([(BOLD, "Not managed by skep"), (GREY, "  adopt a stack with its file")], width)
     name = [(SELECTED if selected else "", stack["name"]), (GREY, f" {counted(stack['services'], 'service')}")]
-    label_width = min(width // 2, 14 + max(cells(other["name"]) for other in stacks))
+    label_width = min(width // 2, 14 + max(display_width(other["name"]) for other in stacks))
     return heading + hang([("", "  "), *fit(name, label_width)], [("", stack["command"])], width)
 
 

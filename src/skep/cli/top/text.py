@@ -8,7 +8,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from operator import itemgetter
 
-from skep.cli.output import cells, cut
+from skep.cli.output import cut, display_width
 
 Span = tuple[str, str]
 """A style in prompt_toolkit's notation, and a text."""
@@ -24,14 +24,14 @@ BOLD = "bold"
 SELECTED = "bold reverse"
 
 _text = itemgetter(1)
-_width = lru_cache(maxsize=4096)(cells)
+_width = lru_cache(maxsize=4096)(display_width)
 _ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×≥·", "#o#o+._Xv!~=*=-><^v~x> ")
 
 
 def to_ascii(text: str) -> str:
     """Replace all characters outside ASCII, without changing the width."""
     text = text.translate(_ASCII)
-    return text if text.isascii() else "".join(char if char.isascii() else "?" * cells(char) for char in text)
+    return text if text.isascii() else "".join(char if char.isascii() else "?" * display_width(char) for char in text)
 
 
 def text_of(line: Line) -> str:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.observations import Observations
-from skep.controller.node_facts.mounts import RealMounts, likely
+from skep.controller.node_facts.mounts import RealMounts, may_have_data
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.spec import Key, WorkloadSpec
 from skep.planner.volumes.real_mounts import is_disposable
@@ -34,7 +34,7 @@ class MountChecks:
                 changed[cluster].append((key, spec))
         notes = defaultdict[Key, tuple[str, ...]](tuple)
         for cluster, specs in changed.items():
-            report = await self.mounts.for_request(cluster, {spec.name for _, spec in specs}, wanted=likely)
+            report = await self.mounts.for_request(cluster, {spec.name for _, spec in specs}, wanted=may_have_data)
             if not report.notes:
                 continue
             for key, spec in specs:

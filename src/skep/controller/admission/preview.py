@@ -17,7 +17,7 @@ from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
-from skep.planner.data_holds import explain_hold, whereabouts
+from skep.planner.data_holds import describe_held_volumes, explain_hold
 from skep.planner.explain.messages import (
     EVERYWHERE,
     RECREATED,
@@ -111,8 +111,8 @@ class EffectPredictor:
         if seen is None or not holders or (seen.desired.hosts and not leave):
             return ()
         if seen.desired.hosts:
-            return (f"pinned data leaves the Swarm, and stays on its disk: {whereabouts(holders, 'host')}",)
-        return (f"pinned data is destroyed: {whereabouts(holders)}",)
+            return (f"pinned data leaves the Swarm, and stays on its disk: {describe_held_volumes(holders, 'host')}",)
+        return (f"pinned data is destroyed: {describe_held_volumes(holders)}",)
 
     async def held_data(self, before: SpecDocument | None, after: Spec, request: Sequence[Spec]) -> tuple[str, ...]:
         """A note on the machines that the spec `after` would replace or remove, if they held no pinned data."""
@@ -213,7 +213,7 @@ def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: Workload
     return replace(desired, size=size, fingerprint=fingerprint)
 
 
-def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
+def effects_on_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
     """The effects on members that predate their object, for example after the state was lost."""
     if not desired.in_place or not isinstance(spec, WorkloadSpec):
         return member_effects(desired, observed, Ledger())
@@ -331,7 +331,7 @@ class Preview:
         if desired.hosts:
             effects = host_effects(desired, observed)
         elif is_found:
-            effects = of_found(desired, observed, spec)
+            effects = effects_on_found(desired, observed, spec)
         else:
             effects = await self._predictor.of(earlier, spec, resolve=resolve)
         is_same_spec = change == "configured" and not (changed_fields or is_found)

@@ -10,7 +10,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.doctor import subnets
@@ -35,7 +35,7 @@ class SubnetChecks:
         """The warnings of each object."""
         found: dict[Key, tuple[str, ...]] = {}
         for cluster, growing in (await self._by_cluster(requests)).items():
-            if self.static.has(cluster) and self.static.known(cluster).kind in CONTAINERS:
+            if self.static.has(cluster) and self.static.known(cluster).kind in CONTAINER_CLUSTERS:
                 continue
             try:
                 async with asyncio.timeout(READ_S):

@@ -17,7 +17,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
@@ -33,7 +33,7 @@ from skep.planner.sets.policy_checks import (
     displaced_notes,
     joining_notes,
     leaving_notes,
-    promise_of,
+    policy_effects,
     set_faults,
     set_notes,
 )
@@ -47,7 +47,7 @@ from skep.planner.volumes.checks import (
     unpinned_data,
     writer_of,
 )
-from skep.planner.volumes.pins import pinned_by, unmet
+from skep.planner.volumes.pins import pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
 from skep.ports import Clock
 from skep.specs.canonical import to_json
@@ -225,8 +225,8 @@ class VolumeChecks:
         now_s = self.clock.wall_s()
         stack = request.key.name
         pins = ClusterFacts(after, cluster.engines, cluster.sites).pins
-        old = promise_of(stack, request.earlier, before, pins)
-        new = promise_of(stack, request.contents, after, pins)
+        old = policy_effects(stack, request.earlier, before, pins)
+        new = policy_effects(stack, request.contents, after, pins)
         members = [member.volume for member in new.data.members] if new else []
         sizes = {volume: self.pins.transfers.of(cluster.name, volume).size_bytes for volume in members}
         sets = await self.pins.set_policies(cluster.name)
@@ -261,7 +261,7 @@ class VolumeChecks:
             return ""
         if holders := sorted(node.name for node in nodes if node.id in seen.has):
             return f"volume {volume} exists on {listing(holders)}"
-        unasked = sorted(node.name for node in nodes if node.id not in seen.lacks and not unmet(spec, node))
+        unasked = sorted(node.name for node in nodes if node.id not in seen.lacks and not unmet_constraints(spec, node))
         if not unasked or len(nodes) == 1:
             return f"volume {volume} is new, and will be pinned to one node"
         return (
@@ -287,7 +287,7 @@ class VolumeChecks:
     async def _read(self, name: str, stored: Mapping[str, WorkloadSpec], volumes: Collection[str]) -> _Cluster:
         """Read where the `volumes` of a cluster live. An unreachable Swarm raises no error: it just adds no facts."""
         snapshot = await self.static.snapshot(name) if self.static.has(name) else None
-        if snapshot is not None and snapshot.kind in CONTAINERS:
+        if snapshot is not None and snapshot.kind in CONTAINER_CLUSTERS:
             why = "a classic Swarm runs no jobs" if snapshot.kind is ClusterKind.CLASSIC else ""
             return _Cluster(name, False, stored, engines=len(snapshot.engines), no_backups=why)
         pins_volumes = name not in self.pins.shared

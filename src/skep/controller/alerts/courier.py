@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
 
-from skep.controller.alerts.results import Results
+from skep.controller.alerts.results import ResultFinder
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
 from skep.controller.repository.events import EventLog
@@ -49,7 +49,7 @@ class CourierParts:
     senders: Senders
     monitor: Monitor
     event_log: EventLog
-    results: Results
+    results: ResultFinder
     controller: str
     supervisor: Supervisor
     health: ServerHealth

@@ -17,7 +17,7 @@ _FAILED = frozenset({"DeployFailed", "RevisionFailed", "ProgressDeadlineExceeded
 
 
 @dataclass(frozen=True, slots=True)
-class Results:
+class ResultFinder:
     """Turns events into notices about runs and deploys.
 
     A deploy is a change that a user has applied. It has succeeded once its generation is rolled out.

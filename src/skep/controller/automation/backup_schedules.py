@@ -5,7 +5,7 @@ from collections.abc import Collection
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.transfers import Transfers
-from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import TransferKind, TransferRequest, TransferState
 from skep.planner.schedules import PassOver, Rewind, Start, Step
@@ -21,7 +21,7 @@ class BackupSchedules(Schedules):
     path = BACKUP_SCHEDULES_PATH
     title = "backup schedules"
 
-    def __init__(self, policies: Policies, transfers: Transfers, holds: Holds) -> None:
+    def __init__(self, policies: Policies, transfers: Transfers, holds: MaintenanceHolds) -> None:
         self._policies = policies
         self._transfers = transfers
         self._holds = holds

@@ -37,7 +37,7 @@ class DoctorSchedules(Schedules):
     async def find(self, name: str) -> Schedule | None:
         if (schedule := self._records.schedules.get(name)) is None:
             return None
-        hold = "the Swarm is forming" if await self._doctor.forming.lasts(name) else ""
+        hold = "the Swarm is forming" if await self._doctor.forming.is_forming(name) else ""
         record = await self._records.get(name)
         return Schedule(ScheduleStart("", schedule, "", math.inf), record.last_due_s, hold=hold)
 

@@ -19,7 +19,7 @@ from skep.model.maintenance import Due, MaintenancePolicy, RoundRequest, RoundSt
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Role
-from skep.planner.maintenance.reports import passed_over, with_due
+from skep.planner.maintenance.reports import skipped_due_time, with_due
 from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.ports import Clock
 from skep.store.documents import MAINTENANCE_SCHEDULES_PATH, SpecDocument, spec_of
@@ -97,7 +97,7 @@ class MaintenanceSchedules(Schedules):
         await self._records.change(cluster, lambda document: with_due(document, due))
 
     async def _pass_over(self, cluster: str, group: str, due_s: float, why: str) -> None:
-        await self._note(cluster, passed_over(group, due_s, why, self._clock.wall_s()))
+        await self._note(cluster, skipped_due_time(group, due_s, why, self._clock.wall_s()))
 
     # --- Waiting due times
 

@@ -4,7 +4,7 @@ import math
 
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.loop.alarm import CLOCK_CHECK_S
-from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import scheduled_spec, suspension
@@ -24,7 +24,7 @@ class RunSchedules(Schedules):
     path = SCHEDULES_PATH
     title = "job schedules"
 
-    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, holds: Holds, clock: Clock) -> None:
+    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, holds: MaintenanceHolds, clock: Clock) -> None:
         self._catalog = catalog
         self._runs = runs
         self._status = status

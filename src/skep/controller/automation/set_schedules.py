@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.backups.policies import Policies
-from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferState
@@ -26,7 +26,7 @@ class SetSchedules(Schedules):
     path = STACK_SCHEDULES_PATH
     title = "stack schedules"
 
-    def __init__(self, policies: Policies, transfers: StackTransfers, holds: Holds, clock: Clock) -> None:
+    def __init__(self, policies: Policies, transfers: StackTransfers, holds: MaintenanceHolds, clock: Clock) -> None:
         self._policies = policies
         self._transfers = transfers
         self._holds = holds

@@ -6,7 +6,8 @@ services or containers that run restic on the volume's node. A *pin* keeps a ser
 
 1. `transfers.py` plans a request, and stores its transfer. `stack_volumes.py` does that for all volumes of a stack.
 2. `driver.py` then observes, stores the next state, and only then acts. Read it first. It sees the cluster through
-   `places.py`, prepares a stop with `stops.py`, and runs jobs through `restic_jobs.py`, at the pace of `job_work.py`.
+   `cluster_volumes.py`, prepares a stop with `stop_checks.py`, and runs jobs through `restic_jobs.py`, at the pace of
+   `job_work.py`.
 3. The driver stops no service itself. `guard.py` makes a workload's own reconcile keep it stopped while a transfer asks
    for that, and ends the stop at its deadline even if the driver is stuck.
 
@@ -18,7 +19,8 @@ time, `marks.py` corrects it from the cluster before any service may start on a 
 The rest looks after repositories, and reports:
 
 - `policies.py` finds what is to be backed up. `upkeep.py` and `set_retention.py` remove old backups, and run checks.
-- `restored_keeps.py` holds retention after a restore of the store. `findings.py` notes a damaged or lost repository.
+- `retention_holds.py` holds retention after a restore of the store. `repository_health.py` notes a damaged or lost
+  repository.
 - `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.
 - `problems.py` publishes the problems of backups and repositories.
 """

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.job_work import JobWork
-from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
@@ -49,7 +49,7 @@ class TransferDriver:
     def __init__(
         self,
         records: TransferRecords,
-        places: Places,
+        cluster_volumes: ClusterVolumes,
         jobs: ResticJobs,
         event_log: EventLog,
         clock: Clock,
@@ -57,7 +57,7 @@ class TransferDriver:
         supervisor: Supervisor,
     ) -> None:
         self._records = records
-        self._places = places
+        self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._event_log = event_log
         self._clock = clock
@@ -121,7 +121,7 @@ class TransferDriver:
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
         """Record what the present state implies, observe, and then either store the next state or act on this one."""
         transfer = stored.transfer
-        await self._places.marks.recall(transfer.cluster)
+        await self._cluster_volumes.marks.recall(transfer.cluster)
         if self._records.document(transfer.cluster, transfer.volume).named(transfer.id) != stored:
             return  # it has changed meanwhile, perhaps because the marks have shown it to be outdated
         has_steps_left = transfer.is_active and transfer.step is not TransferStep.DONE
@@ -133,7 +133,7 @@ class TransferDriver:
         if not transfer.is_active:
             return
         # The cluster and the store must both know that a copy is partial before a job writes it.
-        await self._places.marks.set_due(stored)
+        await self._cluster_volumes.marks.set_due(stored)
         await self._update_documents(stored)
         facts = replace(await self._observe(stored, work), stop_check=None)
         if steps.advance(stored, self._completed(stored, work, facts)) is steps.PREPARE_STOP:
@@ -153,11 +153,13 @@ class TransferDriver:
     async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Look for files that the stop would delete. That takes time, so the facts are then observed again."""
         self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, {}))
-        check = await self._places.stops.prepare(stored, facts.observed or await self._places.observe(stored))
+        check = await self._cluster_volumes.stops.prepare(
+            stored, facts.observed or await self._cluster_volumes.observe(stored)
+        )
         return replace(await self._observe(stored, work), stop_check=check)
 
     async def _has_cluster(self, transfer: Transfer) -> bool:
-        return transfer.cluster in await self._places.clusters.names()
+        return transfer.cluster in await self._cluster_volumes.clusters.names()
 
     async def _observe(self, stored: StoredTransfer, work: _Work) -> TransferFacts:
         """Observe the jobs, and after them the cluster. `_completed` adds the other facts.
@@ -173,7 +175,7 @@ class TransferDriver:
         if not steps.needs_observation(stored) or (all_jobs_run and work.since(work.observed_s) < OBSERVE_S):
             return TransferFacts(0.0, jobs=jobs)
         work.observed_s = self._clock.monotonic_s()
-        return TransferFacts(0.0, jobs=jobs, observed=await self._places.observe(stored))
+        return TransferFacts(0.0, jobs=jobs, observed=await self._cluster_volumes.observe(stored))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Add the facts that need no call: the time, the term, and the other transfers as they are right now."""
@@ -207,7 +209,7 @@ class TransferDriver:
         if after and not after.transfer.is_active:
             if not transfer.stack:
                 await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
-            self._places.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
+            self._cluster_volumes.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
         elif after and after.transfer.step is not transfer.step:
             log.info("transfer", volume=transfer.volume, kind=transfer.kind.value, step=after.transfer.step.value)
         return bool(waits)
@@ -223,10 +225,10 @@ class TransferDriver:
                 if user.is_unsettled and user.name not in stored.queued:
                     self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
-            await self._places.pin(transfer.cluster, pins)
+            await self._cluster_volumes.pin(transfer.cluster, pins)
             self._tasks.wake(_key(transfer))
         elif transfer.step is TransferStep.CONSTRAIN:  # a constraint needs its label first
-            await self._places.constrain(transfer.cluster, transfer.volumes)
+            await self._cluster_volumes.constrain(transfer.cluster, transfer.volumes)
 
     # --- Spent jobs: those that have ended or were given up
 

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.controller.backups.places import Places
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
@@ -37,9 +37,9 @@ class BackupSearches:
     A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither.
     """
 
-    def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor) -> None:
-        self._places = places
-        self._records = places.pins.transfers
+    def __init__(self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, supervisor: Supervisor) -> None:
+        self._cluster_volumes = cluster_volumes
+        self._records = cluster_volumes.pins.transfers
         self._jobs = jobs
         self._tasks = KeyedTasks(supervisor, "searches for backups", self._step)
 
@@ -54,7 +54,7 @@ class BackupSearches:
         await self._records.change(
             new.cluster, new.volume, lambda document: replace(document, search=known_search(new, document) or search)
         )
-        self._places.clusters.announce(new.cluster)
+        self._cluster_volumes.clusters.announce(new.cluster)
 
     async def _search(self, new: NewVolume) -> BackupSearch:
         if known := known_search(new, self._records.document(new.cluster, new.volume)):
@@ -71,16 +71,16 @@ class BackupSearches:
         for part in state.outcome.parts:
             if unread_warning(self._records.document(order.cluster, part.volume)):
                 await self._records.change(order.cluster, part.volume, without_error)
-                self._places.clusters.announce(order.cluster)
+                self._cluster_volumes.clusters.announce(order.cluster)
 
     async def before_pin(self, cluster: str, volumes: Sequence[str], node: Node) -> tuple[list[str], list[str]]:
         """Search for backups of new volumes that a user is about to pin. Returns the losses and the notes for the plan.
 
         A volume that no workload declares yet has no policy, so it is looked for in every repository.
         """
-        specs = await self._places.specs(cluster)
-        origin = (await self._places.clusters.state(cluster)).id
-        policies = await self._places.pins.policies(cluster, specs)
+        specs = await self._cluster_volumes.specs(cluster)
+        origin = (await self._cluster_volumes.clusters.state(cluster)).id
+        policies = await self._cluster_volumes.pins.policies(cluster, specs)
         declared = {mount.source for spec in specs for mount in spec.mounts}
         asked = [
             NewVolume(cluster, volume, repository, node, origin)

@@ -13,7 +13,7 @@ from skep.model.restic import Cause, Done, Forget, JobFailure, Listing, Order, O
 from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, Kind
 from skep.planner.backups.members import CoveredStack
-from skep.planner.sets.retention import Retention, needed_sets, surplus
+from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
@@ -42,7 +42,7 @@ class SetRetention:
             if listing.unread:  # if one is a seal, its parts look abandoned
                 return JobFailure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
             rules = await self._rules(covered, before)
-            ids = surplus(listing, rules, self.clock.wall_s()) if rules else []
+            ids = snapshots_to_forget(listing, rules, self.clock.wall_s()) if rules else []
             if not ids:
                 return Done()
             outcome = await self.jobs.run(replace(self._renamed(order), action=Forget((*ids[:FORGET_MAX],))), limit_s)

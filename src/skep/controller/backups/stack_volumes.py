@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from skep.controller.backups.places import Places
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.model.errors import RefusedError
 from skep.model.restic import JobFailure, Space
@@ -33,11 +33,11 @@ class StackVolumes:
     That transfer is stored with its first volume, and found by its cluster, stack and ID.
     """
 
-    def __init__(self, places: Places, jobs: ResticJobs, clock: Clock) -> None:
-        self._places = places
+    def __init__(self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, clock: Clock) -> None:
+        self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._clock = clock
-        self.records = places.pins.transfers
+        self.records = cluster_volumes.pins.transfers
 
     # --- Plans
 
@@ -50,14 +50,14 @@ class StackVolumes:
         request, notes = await self._routed(request)
         records = self._records_of(request)
         stored = stack_volumes.new_transfer(request, records, self._clock.wall_s())
-        observed = await self._places.observe(stored)
+        observed = await self._cluster_volumes.observe(stored)
         refusals = [*plans.refusals(stored, observed, records, self._jobs.repositories[request.repository])]
         refusals += stack_volumes.release_refusals(stored, observed)
         if fault := await self._jobs.access_fault(request.cluster, request.repository):
             refusals.append(fault)
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, mount_notes = await self._places.stops.plan(stored, observed)
+        stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
         if request.kind is TransferKind.BACKUP:
             notes += await self._estimate(stored, len(stopped_services(stored, observed)))
             return StackVolumesPlan(
@@ -74,9 +74,9 @@ class StackVolumes:
         """Give the request's items their nodes. Also returns a note on each volume that a backup leaves out."""
         cluster = request.cluster
         volumes = [item.volume for item in request.items]
-        await self._places.marks.recall(cluster)
-        survey, named = await self._places.survey(cluster, request.node)
-        looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
+        await self._cluster_volumes.marks.recall(cluster)
+        survey, named = await self._cluster_volumes.survey(cluster, request.node)
+        looks = (self._cluster_volumes.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
         presence = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
         request = request.with_items(stack_volumes.with_homes(request.items, survey))
         unused = []
@@ -125,7 +125,7 @@ class StackVolumes:
 
         Raises RefusedError if they are taken already.
         """
-        async with self._places.pins.lock(reservation.cluster):
+        async with self._cluster_volumes.pins.lock(reservation.cluster):
             self._require_idle(reservation.cluster, reservation.volumes, reservation.stack)
             yield
 
@@ -137,8 +137,8 @@ class StackVolumes:
 
     async def start(self, request: StackVolumesRequest) -> StoredTransfer:
         """Store the transfer of the planned items, unless its ID has one. Its steps notice what has changed since."""
-        await self._places.marks.recall(request.cluster)
-        async with self._places.pins.lock(request.cluster):
+        await self._cluster_volumes.marks.recall(request.cluster)
+        async with self._cluster_volumes.pins.lock(request.cluster):
             if known := self.find(request.cluster, request.stack, request.id):
                 return known
             stored = stack_volumes.new_transfer(request, self._records_of(request), self._clock.wall_s())

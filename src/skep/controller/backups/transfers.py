@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.backups.places import Places
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
@@ -47,13 +47,13 @@ class Transfers:
     In each method, an empty `cluster` stands for the one that has the volume.
     """
 
-    def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
-        self._places = places
+    def __init__(self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
+        self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._event_log = event_log
         self._clock = clock
-        self.records = places.pins.transfers
-        self._observations = places.observations
+        self.records = cluster_volumes.pins.transfers
+        self._observations = cluster_volumes.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
 
@@ -82,13 +82,13 @@ class Transfers:
             raise RefusedError(f"volume {request.as_name} is restic's cache. Choose another name for --as")
         if request.as_name == request.volume:
             raise RefusedError(f"--as needs another name than {request.volume}")
-        return await self._places.cluster_of(request.volume, request.cluster)
+        return await self._cluster_volumes.cluster_of(request.volume, request.cluster)
 
     async def _prepare(
         self, request: TransferRequest, cluster: str, *, probe: bool = True
     ) -> tuple[StoredTransfer, TransferPlanView]:
         """Build the transfer of a request and its plan, or raise RefusedError. This stores nothing."""
-        route = await self._places.route(request, cluster)
+        route = await self._cluster_volumes.route(request, cluster)
         policy = await self._policy(cluster, request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
         records = {item.volume: self.records.of(cluster, item.volume) for item in route.items}
@@ -96,7 +96,7 @@ class Transfers:
         stored = plans.new_transfer(bare, request, route, policy, records)
         if active := self._rival(stored.transfer):
             raise RefusedError(plans.busy_refusal(active))
-        observed = await self._places.observe(stored)
+        observed = await self._cluster_volumes.observe(stored)
         refusals = [*route.refusals, *plans.refusals(stored, observed, records, self._jobs.repositories[repository])]
         if route.on_swarm and (fault := await self._jobs.access_fault(cluster, repository)):
             refusals.append(fault)
@@ -104,7 +104,7 @@ class Transfers:
             refusals.append(self._jobs.pause.refusal())
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, mount_notes = await self._places.stops.plan(stored, observed)
+        stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
         stored = plans.with_constraints_first(stored, observed)
         notes: list[str] = []
         if request.kind is TransferKind.RESTORE:
@@ -142,7 +142,9 @@ class Transfers:
         return stored, [*unread_notes, *snapshot_notes, *space_notes]
 
     async def _policy(self, cluster: str, volume: str) -> BackupPolicy | None:
-        return (await self._places.pins.policies(cluster, await self._places.specs(cluster))).get(volume)
+        return (await self._cluster_volumes.pins.policies(cluster, await self._cluster_volumes.specs(cluster))).get(
+            volume
+        )
 
     async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
         """List a volume's snapshots in each repository that may have its last backup."""
@@ -177,7 +179,7 @@ class Transfers:
             stored, plan = await self._prepare(request, cluster)
             if plan.losses and not request.force:
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --yes")
-            async with self._places.pins.lock(cluster):
+            async with self._cluster_volumes.pins.lock(cluster):
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError) as error:
             if not request.due_s:
@@ -194,10 +196,10 @@ class Transfers:
 
         That is a problem already, so its backup is skipped instead of failed.
         """
-        pins = await self._places.pins.stored(cluster)
-        if volume in pins or cluster in self._places.pins.shared:
+        pins = await self._cluster_volumes.pins.stored(cluster)
+        if volume in pins or cluster in self._cluster_volumes.pins.shared:
             return False
-        volumes, _ = linked(volume, await self._places.specs(cluster))
+        volumes, _ = linked(volume, await self._cluster_volumes.specs(cluster))
         searches = (self.records.document(cluster, name).search for name in volumes.difference(pins))
         return any(search and search.snapshot_s for search in searches)
 
@@ -269,9 +271,9 @@ class Transfers:
     # --- Reading
 
     async def _record_of(self, volume: str, cluster: str) -> TransferRecord:
-        if self._observations.is_standing_by:
+        if self._observations.is_follower:
             await self.records.load()
-        return self.records.of(await self._places.cluster_of(volume, cluster), volume)
+        return self.records.of(await self._cluster_volumes.cluster_of(volume, cluster), volume)
 
     async def get(self, volume: str, id: str = "", cluster: str = "", wait_s: float = 0.0) -> Transfer:
         """One transfer, or else the running or the last one. Waits up to `wait_s` for its end. This calls no engine."""

@@ -23,7 +23,7 @@ from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import REPOSITORY, upkeep_event
-from skep.planner.backups.upkeep import Covered, Task, Use
+from skep.planner.backups.upkeep import Covered, RepositoryUse, UpkeepTask
 from skep.ports import Clock
 from skep.system.logs import log
 
@@ -97,10 +97,10 @@ class Upkeep:
         await self._do(repository, record, task)
         return now_s
 
-    def _uses(self, covered: Sequence[Covered]) -> list[Use]:
+    def _uses(self, covered: Sequence[Covered]) -> list[RepositoryUse]:
         """The volumes and stacks whose last good backup went to the repository of their policy."""
         backups = ((user, self._record_of(user).last_good) for user in covered)
-        return [Use(user, good) for user, good in backups if good and good.repository == user.policy.to]
+        return [RepositoryUse(user, good) for user, good in backups if good and good.repository == user.policy.to]
 
     def _record_of(self, covered: Covered) -> TransferRecord | StackTransferRecord:
         if isinstance(covered, CoveredStack):
@@ -116,13 +116,15 @@ class Upkeep:
         now_s = self._clock.monotonic_s()
         return self._yielding_s.setdefault(name, now_s) + YIELD_MAX_S - now_s
 
-    async def _do(self, repository: Repository, record: UpkeepRecord, task: Task) -> None:
+    async def _do(self, repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> None:
         """Run the jobs of a task, and store and announce the outcome. The first failure stands for all."""
         outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
         outcome = next((result for result in outcomes if isinstance(result, JobFailure)), outcomes[0])
         if isinstance(outcome, JobFailure):
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
-        self._unsaved[record.name] = partial(upkeep.after, task=task, outcome=outcome, now_s=self._clock.wall_s())
+        self._unsaved[record.name] = partial(
+            upkeep.with_outcome, task=task, outcome=outcome, now_s=self._clock.wall_s()
+        )
         await self._save(record.name)
         if event := upkeep_event(task, outcome):
             await self._event_log.announce(f"{REPOSITORY}/{record.name}", *event)
@@ -133,7 +135,7 @@ class Upkeep:
             await self._documents.change(name, lambda record: record and change(record))
             del self._unsaved[name]
 
-    async def _run_one(self, task: Task, orders: Sequence[Order]) -> Outcome:
+    async def _run_one(self, task: UpkeepTask, orders: Sequence[Order]) -> Outcome:
         """Run one job of a task. The further `orders` are its substitutes, for a node that takes no job."""
         covered = task.uses[0].covered
         limit_s = upkeep.LIMITS_S[task.chore]

@@ -64,7 +64,7 @@ class Identities:
         The hidden names are probed too, since their endpoints may have changed.
         """
         static = self._static
-        if len(self._clusters.standing()) + len(static.second_names) > 1:
+        if len(self._clusters.existing_names()) + len(static.second_names) > 1:
             await asyncio.gather(*map(static.snapshot, static.second_names), *map(self._id, static.names()))
         found = await self._compare(self._observations.records().known)
         return self._clock.wall_s() + TRUST_S if found else math.inf
@@ -79,7 +79,7 @@ class Identities:
         """Hide or report the second names. Returns whether there are any."""
         static = self._static
         declared = {name: static.swarm_id(name) for name in static.declared() if not static.other_swarm(name)}
-        groups = sorted(self._clusters.standing().difference(static.declared())) if any(declared.values()) else ()
+        groups = sorted(self._clusters.existing_names().difference(static.declared())) if any(declared.values()) else ()
         formed = {name: await self._id(name) for name in groups}
         used = await self._used(declared, records()) if second_names(formed, declared, ()) else set()
         found = second_names(formed, declared, used)

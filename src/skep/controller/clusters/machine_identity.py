@@ -14,7 +14,7 @@ from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, PluginRef, Spec
 from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Entry, Health, Life, Member, Role
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.ports import FlavorPlugin, InstancePlugin, UpdatesInPlace, can
 from skep.specs.go_json import go_string
 
@@ -153,7 +153,7 @@ def _lasting(plugin: InstancePlugin | FlavorPlugin, ref: PluginRef) -> RawJson:
     return plugin.lasting(ref.properties) if can(plugin, UpdatesInPlace) else ref.properties
 
 
-@recent
+@cache_recent
 def _sha(
     instance: PluginRef,
     instance_properties: RawJson,

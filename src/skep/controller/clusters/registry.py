@@ -129,14 +129,14 @@ class ClusterRegistry:
         for name in self._static.names():
             self._static.expect(name, swarms.get(name, b"").decode(errors="replace"))
 
-    def standing(self) -> frozenset[str]:
+    def existing_names(self) -> frozenset[str]:
         """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
         return frozenset(self._static.names()) | self._documented
 
     def is_deleted(self, name: str, places: Sequence["Place"]) -> bool:
         """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
         managers = [place for place in places if place.cluster == name and place.role is Role.MANAGER]
-        return all(place.ends for place in managers) if managers else name not in self.standing()
+        return all(place.ends for place in managers) if managers else name not in self.existing_names()
 
     def is_static(self, name: str) -> bool:
         return self._static.has(name)

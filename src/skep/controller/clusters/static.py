@@ -45,14 +45,14 @@ class Silence:
 class Brake:
     """The guard against network partitions (W36). While it is `on`, no engine of the cluster is declared lost.
 
-    `let_go_s` is when it last turned off.
+    `released_s` is when it last turned off.
     """
 
     on: bool = False
-    let_go_s: float = -inf
+    released_s: float = -inf
 
     def turned(self, on: bool, now_s: float) -> "Brake":
-        return Brake(on, now_s if self.on and not on else self.let_go_s)
+        return Brake(on, now_s if self.on and not on else self.released_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,13 +75,13 @@ def judge(silences: Sequence[Silence], engines: int, brake: Brake, now_s: float)
     brake = brake.turned(len(silences) * 100 > engines * SILENT_MAX_PERCENT, now_s)
     if brake.on:
         return Loss(before, bool(due - before), brake)
-    free_s = now_s - brake.let_go_s
+    free_s = now_s - brake.released_s
     return Loss(before | {s.source for s in silences if _is_due(s, min(s.silent_s, free_s))}, False, brake)
 
 
 def due_s(silent_since_s: float, brake: Brake) -> float:
     """Return when an unreachable engine counts as lost, provided that its probes fail and the brake is off."""
-    return max(silent_since_s, brake.let_go_s) + SILENCE_MIN_S
+    return max(silent_since_s, brake.released_s) + SILENCE_MIN_S
 
 
 def _is_due(silence: Silence, silent_s: float) -> bool:
@@ -103,7 +103,7 @@ PROBE_S = 3.0
 PROBE_TIMEOUT_S = 10.0
 """The timeout of one probe. Three probes that time out take SILENCE_MIN_S."""
 
-PATIENCE_S = 2.0
+PROBE_WAIT_S = 2.0
 """How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
 
 BATCH_S = 0.2
@@ -260,7 +260,7 @@ class StaticClusters:
     async def snapshot(self, name: str) -> ClusterSnapshot:
         """Probe the engines that are due, concurrently, and return the cluster's state.
 
-        Concurrent callers share a probe. Results later than PATIENCE_S are reported through `changed`.
+        Concurrent callers share a probe. Results later than PROBE_WAIT_S are reported through `changed`.
         """
         cluster = self._cluster(name)
         if not cluster.is_large:
@@ -269,10 +269,12 @@ class StaticClusters:
             if self.now_s() >= cluster.probed_s + BATCH_S:
                 cluster.probed_s = self.now_s()
                 if probes := self._probes(cluster):
-                    cluster.probing = asyncio.create_task(asyncio.wait(probes, timeout=PATIENCE_S), name=f"ask {name}")
+                    cluster.probing = asyncio.create_task(
+                        asyncio.wait(probes, timeout=PROBE_WAIT_S), name=f"ask {name}"
+                    )
             awaited = [cluster.probing] if cluster.probing and not cluster.probing.done() else []
         if awaited:
-            await asyncio.wait(awaited, timeout=PATIENCE_S)
+            await asyncio.wait(awaited, timeout=PROBE_WAIT_S)
             await self._turnstile.enter()
         return self.known(name)
 
@@ -388,7 +390,7 @@ class StaticClusters:
         if endpoint.probe is None and now_s >= endpoint.due_s:
             endpoint.asked_s = now_s
             endpoint.probe = asyncio.create_task(self._ask(cluster, endpoint), name=f"ask {endpoint.state.endpoint}")
-        return None if known_silent or now_s >= endpoint.asked_s + PATIENCE_S else endpoint.probe
+        return None if known_silent or now_s >= endpoint.asked_s + PROBE_WAIT_S else endpoint.probe
 
     async def _ask(self, cluster: _Cluster, endpoint: _Endpoint) -> None:
         try:

@@ -199,7 +199,7 @@ def _only(names: Sequence[str]) -> str:
     return names[0] if len(names) == 1 else ""
 
 
-def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
+def why_no_cluster(place: Place, record: Record, names: Sequence[str]) -> str:
     """Return why a worker group's cluster is ambiguous or missing, or ""."""
     if place.role is not Role.WORKER or not (place.unclear or record.made_in):
         return ""

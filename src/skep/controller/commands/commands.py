@@ -108,7 +108,7 @@ class Commands:
         """Reset any unreadable record of the changed objects, and add the last notes to the changes."""
         for change in changes:
             if change.change != "unchanged":
-                await self._observations.mend(Key.parse(change.key))
+                await self._observations.reset_unreadable(Key.parse(change.key))
         return tuple([await self._noted(change) for change in changes])
 
     async def _noted(self, change: ChangeView) -> ChangeView:

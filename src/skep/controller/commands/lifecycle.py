@@ -11,14 +11,14 @@ from functools import partial
 
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.kinds.handler import KindHandler, Update
-from skep.controller.node_facts.mounts import RealMounts, likely
+from skep.controller.node_facts.mounts import RealMounts, may_have_data
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.repository.revisions import attribution, paused_by
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.runs.runs import Runs
 from skep.controller.workloads.containers.actuator import ContainerActuator
-from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.images import is_id, unaliased
@@ -186,7 +186,9 @@ class Lifecycle:
         """Refuse to delete the data in a Swarm's anonymous volumes, which `docker stop` keeps. Name other files."""
         if verb == "start" or not decision.changed:
             return decision
-        report = await self._mounts.for_request(decision.targets[0].view.cluster, decision.changed, wanted=likely)
+        report = await self._mounts.for_request(
+            decision.targets[0].view.cluster, decision.changed, wanted=may_have_data
+        )
         if report.refusals:
             raise RefusedError("\n".join(report.refusals))
         notes = {str(Key(Kind.WORKLOAD, name)): report.of(name).notes for name in decision.changed}
@@ -352,7 +354,7 @@ def _refusal(verb: Verb, target: _Target, is_named: bool) -> str:
         return ""
     if why := _needs_no_restart(target):
         return why if is_named else ""
-    if record.settled and is_newer(document, record) and not document.paused:
+    if record.settled and has_unsettled_template(document, record) and not document.paused:
         kind, name = owner.split()
         return f"its release is unfinished. Wait for it with `skep wait {kind}/{name}`, or roll it back"
     return _rollout_block(document)
@@ -388,7 +390,7 @@ def _needs_no_restart(target: _Target) -> str:
 def _stop_warnings(target: _Target) -> tuple[str, ...]:
     if target.spec.restart.once and target.view.current:
         return ("the job has not finished, and runs again after a start",)
-    if target.record.settled and is_newer(target.document, target.record):
+    if target.record.settled and has_unsettled_template(target.document, target.record):
         return ("its release is unfinished: a start runs the new spec. To start the old one, roll back before that",)
     return ()
 

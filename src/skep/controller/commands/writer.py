@@ -8,7 +8,7 @@ from skep.controller.admission.preview import EffectPredictor, change_of
 from skep.controller.admission.volume_checks import with_notes
 from skep.controller.kinds.handler import Update
 from skep.controller.loop.observations import Observations
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution, changes, fields, stop_notes
 from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation
@@ -104,7 +104,7 @@ class SpecWriter:
 
     async def updatable(self, key: Key, if_generation: int | None) -> SpecDocument:
         """Return the document, unless it is unreadable, being deleted or at another generation."""
-        document = await self.catalog.sound(key)
+        document = await self.catalog.require_readable(key)
         if document.removed:
             raise RefusedError(f"{key} is being deleted")
         await self.require_generation(key, if_generation)
@@ -146,7 +146,7 @@ def _reason(update: Update, why: str) -> str:
 
 async def _differences(old: bytes, new: bytes) -> tuple[tuple[FieldView, ...], tuple[str, ...]]:
     """The changed fields for the author, and their descriptions for the log."""
-    return await aside([old, new], lambda: (fields(old, new), changes(old, new, hidden=True)))
+    return await compute_off_loop([old, new], lambda: (fields(old, new), changes(old, new, hidden=True)))
 
 
 def changed_too_often(key: Key) -> ConflictError:

@@ -7,8 +7,8 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from skep.controller.disks.gauge import Gauge
-from skep.controller.disks.sweeps import Registries, Site, Sweeps
+from skep.controller.disks.gauge import DiskGauge
+from skep.controller.disks.sweeps import ImageSweeper, RegistryLookups, Site
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
@@ -51,8 +51,8 @@ class DiskParts:
     login_for: returns a client's registry login for an image, or None for the login of skep's host.
     """
 
-    sweeps: Sweeps
-    gauge: Gauge
+    sweeps: ImageSweeper
+    gauge: DiskGauge
     store: LeaderStore
     event_log: EventLog
     clock: Clock
@@ -82,7 +82,7 @@ class Disks:
     async def clean(self, cluster: str, caller: Caller, *, dry_run: bool = False) -> CleaningView:
         """Remove all images that may go, however full the disks are. One node's failure does not stop the others."""
         sites = await self._parts.sweeps.sites(cluster)
-        registries = Registries(self._parts.login_for)
+        registries = RegistryLookups(self._parts.login_for)
         await self._parts.sweeps.stored.all()  # an unreadable spec refuses the whole request
         if dry_run:
             return CleaningView(cluster, True, await _on_each_node(sites, partial(self._plan, registries)))
@@ -92,13 +92,13 @@ class Disks:
             self._report(cluster, sites)
         return CleaningView(cluster, False, views)
 
-    async def _plan(self, registries: Registries, site: Site) -> NodeCleaningView:
+    async def _plan(self, registries: RegistryLookups, site: Site) -> NodeCleaningView:
         view = await self._sweep(site, registries, _never, dry_run=True)
         return levels.with_disks(view, self._state(site).reading, None)
 
     # --- Cleaning
 
-    async def _clean(self, registries: Registries, caller: Caller, site: Site) -> NodeCleaningView:
+    async def _clean(self, registries: RegistryLookups, caller: Caller, site: Site) -> NodeCleaningView:
         """Sweep one node, measure it again, and announce the result.
 
         An automatic cleaning ends once the disk has enough room. It measures whenever it may have removed enough,
@@ -134,7 +134,7 @@ class Disks:
     async def _sweep(
         self,
         site: Site,
-        registries: Registries,
+        registries: RegistryLookups,
         is_enough: Callable[[ImageView], Awaitable[bool]],
         *,
         dry_run: bool = False,
@@ -200,7 +200,7 @@ class Disks:
         await self._measure(sites)
         if cluster in self._automatic:
             full = [site for site in sites if levels.needs_cleaning(self._state(site), now_s)]
-            await _on_each_node(full, partial(self._clean, Registries(self._parts.login_for), _AUTOMATIC))
+            await _on_each_node(full, partial(self._clean, RegistryLookups(self._parts.login_for), _AUTOMATIC))
         self._report(cluster, sites)
 
     # --- Problems

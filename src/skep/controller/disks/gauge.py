@@ -21,7 +21,7 @@ POLL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
-class Gauge:
+class DiskGauge:
     """Measures how full the disks of nodes are. It creates no job whose image is unavailable."""
 
     facts: NodeFacts

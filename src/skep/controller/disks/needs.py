@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
-from skep.model.cleaning import Keep, Need
+from skep.model.cleaning import Keep, NeededImage
 from skep.model.errors import RefusedError
 from skep.model.spec import GroupSpec, Kind, StackSpec, WorkloadSpec
 from skep.model.state import Record, Revision
@@ -24,9 +24,9 @@ class StoredNeeds:
     def __init__(self, catalog: SpecCatalog, observations: Observations, helpers: Sequence[str]) -> None:
         self._catalog = catalog
         self._observations = observations
-        self._helpers = [Need(image, Keep.HELPER, "a helper of skep") for image in helpers if image]
+        self._helpers = [NeededImage(image, Keep.HELPER, "a helper of skep") for image in helpers if image]
 
-    async def all(self) -> list[Need]:
+    async def all(self) -> list[NeededImage]:
         """The needs of all objects. Raises RefusedError if a spec is unreadable, because it could need any image."""
         needs = list(self._helpers)
         for document in await self._catalog.list():
@@ -36,18 +36,20 @@ class StoredNeeds:
         return [need for need in needs if need.image]
 
 
-def _needs_of(document: SpecDocument, record: Record) -> Iterator[Need]:
+def _needs_of(document: SpecDocument, record: Record) -> Iterator[NeededImage]:
     """The images of an object's present spec, of its last good release, and of its revisions."""
     name = f"{document.key.kind} {document.key.name}"
     reason, detail = _reason_to_keep(document, name)
-    yield from (Need(image, reason, detail) for image in (*_images(document.spec), record.image, record.image_id))
+    yield from (
+        NeededImage(image, reason, detail) for image in (*_images(document.spec), record.image, record.image_id)
+    )
     paused = (document.paused.begun, document.paused.settled) if document.paused else ()
     paused_images = [image for text in paused for image in _images(text)]
     for image in (record.settled_image, record.settled_image_id, *paused_images):
-        yield Need(image, Keep.REVISION, f"the last good release of {name}")
+        yield NeededImage(image, Keep.REVISION, f"the last good release of {name}")
     for revision in document.history:
         for image in _images_of_revision(revision):
-            yield Need(image, Keep.REVISION, f"revision {revision.generation} of {name}")
+            yield NeededImage(image, Keep.REVISION, f"revision {revision.generation} of {name}")
 
 
 def _reason_to_keep(document: SpecDocument, name: str) -> tuple[Keep, str]:

@@ -15,7 +15,7 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.status.replica_views import names_of
-from skep.model.cleaning import HeldImage, ImageView, Keep, Need
+from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage
 from skep.model.engine import ClusterKind, Node
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
 from skep.model.images import registry_host
@@ -37,7 +37,7 @@ class Site:
     node: Node | None = None
 
 
-class Registries:
+class RegistryLookups:
     """Shares the lookups of one cleaning between the nodes, because registries limit the requests of a client.
 
     `login_for` returns a client's login for an image, or None for the login of skep's host.
@@ -77,7 +77,7 @@ def _is_loopback(host: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Sweeps:
+class ImageSweeper:
     """Finds the nodes of a cluster, and sweeps them."""
 
     clusters: ClusterRegistry
@@ -101,7 +101,9 @@ class Sweeps:
             found = [Site(cluster, node.id, node.name, node) for node in await manager.nodes()]
         return sorted(found, key=lambda site: (site.name, site.id))
 
-    async def sweep(self, site: Site, registries: Registries, *, dry_run: bool = False) -> AsyncGenerator[ImageView]:
+    async def sweep(
+        self, site: Site, registries: RegistryLookups, *, dry_run: bool = False
+    ) -> AsyncGenerator[ImageView]:
         """Yield each image, oldest first, once it is kept or removed. The caller may stop at any image."""
         engine = await self._engine(site)
         held = images.oldest_first(await engine.images())
@@ -134,7 +136,7 @@ class Sweeps:
             raise RefusedError(f"{engine.endpoint} is not the engine of node {site.name}. Check node_endpoint")
         return engine
 
-    async def _needs(self, site: Site, engine: Engine) -> list[Need]:
+    async def _needs(self, site: Site, engine: Engine) -> list[NeededImage]:
         """The images that the site's containers, its Swarm's services and all stored specs need.
 
         The specs are read last, because a deploy begins there.
@@ -150,10 +152,10 @@ class Sweeps:
         return images.by_reason([*needs, *await self.stored.all()])
 
 
-async def _remove(engine: Engine, image: HeldImage) -> Need | None:
+async def _remove(engine: Engine, image: HeldImage) -> NeededImage | None:
     """Remove the image. If the engine refuses, return its reason."""
     try:
         await engine.remove_image(image)
     except ConflictError as error:
-        return Need(image.id, Keep.REFUSED, str(error))
+        return NeededImage(image.id, Keep.REFUSED, str(error))
     return None

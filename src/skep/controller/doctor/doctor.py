@@ -47,7 +47,7 @@ class Doctor:
     async def examine(self, cluster: str) -> Checkup:
         """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
         await self._require_swarm(cluster)
-        was_forming = await self.forming.lasts(cluster)
+        was_forming = await self.forming.is_forming(cluster)
         mounts = await self.mounts.look(cluster)
         async with self.facts.session(cluster) as session:
             nodes = session.nodes
@@ -61,7 +61,7 @@ class Doctor:
             found += await gather_findings(checks)
             found += (mount_finding(node, mounts) for node in nodes)
             lasting = beside_maintenance(found, nodes)
-            if not (was_forming or await self.forming.lasts(cluster)):
+            if not (was_forming or await self.forming.is_forming(cluster)):
                 await self.records.update(
                     cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting))
                 )

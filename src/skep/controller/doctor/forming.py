@@ -21,7 +21,7 @@ class Forming:
     observations: Observations
     clock: Clock
 
-    async def lasts(self, cluster: str) -> bool:
+    async def is_forming(self, cluster: str) -> bool:
         """Whether a group of the cluster has not finished a recent change."""
         groups = await self.catalog.list(Kind.GROUP)
         for group, place in zip(groups, self.topology.places(groups), strict=True):

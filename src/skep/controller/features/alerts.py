@@ -2,7 +2,7 @@
 
 from skep.controller.alerts.alerts import Alerts
 from skep.controller.alerts.courier import CourierParts
-from skep.controller.alerts.results import Results
+from skep.controller.alerts.results import ResultFinder
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -22,7 +22,7 @@ class AlertFeature(Feature):
         name = core.options.controller
         health = ServerHealth(store, supervisor, clock, name, core.publish)
         self._health = health
-        results = Results(core.catalog, core.observations)
+        results = ResultFinder(core.catalog, core.observations)
         senders = core.world.senders
         parts = CourierParts(
             store, clock, senders, monitor, core.event_log, results, name, supervisor, health, core.pause, self._is_new

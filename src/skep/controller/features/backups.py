@@ -3,24 +3,24 @@
 from collections.abc import Awaitable, Callable
 
 from skep.controller.automation.backup_schedules import BackupSchedules
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.driver import TransferDriver
-from skep.controller.backups.findings import Findings
 from skep.controller.backups.mount_watch import MountWatch
-from skep.controller.backups.places import Places
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
+from skep.controller.backups.repository_health import RepositoryHealth
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.restored_keeps import RestoredKeeps
+from skep.controller.backups.retention_holds import RetentionHolds
 from skep.controller.backups.searches import BackupSearches
 from skep.controller.backups.set_retention import SetRetention
 from skep.controller.backups.stack_volumes import StackVolumes
-from skep.controller.backups.stops import Stops
+from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
-from skep.controller.sets.gaps import Gaps
+from skep.controller.sets.gaps import GapFinder
 from skep.model.upkeep import UpkeepRecord
 from skep.store.documents import UPKEEP_PATH
 
@@ -38,7 +38,7 @@ class BackupFeature(Feature):
         events = core.event_log
         self._is_shared = options.host is not None
         records = core.pins.transfers
-        places = Places(
+        cluster_volumes = ClusterVolumes(
             core.catalog,
             core.observations,
             world.clusters,
@@ -48,21 +48,25 @@ class BackupFeature(Feature):
             node_id,
             core.node_engines.if_known,
             core.marks,
-            Stops(core.mounts, core.previous_logs.save),
+            StopChecks(core.mounts, core.previous_logs.save),
         )
-        self.places = places
+        self.cluster_volumes = cluster_volumes
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
         self.jobs = jobs
-        self._driver = TransferDriver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
-        self.stack_volumes = StackVolumes(places, jobs, clock)
-        self.transfers = Transfers(places, jobs, events, clock)
+        self._driver = TransferDriver(
+            records, cluster_volumes, jobs, events, clock, world.wakeups.wake, core.supervisor
+        )
+        self.stack_volumes = StackVolumes(cluster_volumes, jobs, clock)
+        self.transfers = Transfers(cluster_volumes, jobs, events, clock)
         policies = Policies(core.catalog, core.topology, core.pins)
         self.policies = policies
         holds = core.maintenance_holds
         repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
         self._repositories = repositories
-        jobs.listeners.append(Findings(repositories, records, core.stack_records, places.is_plain, clock).note)
-        self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, core.stack_records, clock)
+        jobs.listeners.append(
+            RepositoryHealth(repositories, records, core.stack_records, cluster_volumes.is_plain, clock).note
+        )
+        self.restored_keeps = RetentionHolds(repositories, core.catalog, policies, records, core.stack_records, clock)
         jobs.listeners.append(self.restored_keeps.note)
         self._problems = BackupProblems(
             core.store,
@@ -76,10 +80,12 @@ class BackupFeature(Feature):
             holds.excuses,
             core.pause,
         )
-        self.searches = BackupSearches(places, jobs, core.supervisor)
+        self.searches = BackupSearches(cluster_volumes, jobs, core.supervisor)
         jobs.listeners.append(self.searches.note)
         self.last_good = self._problems.last_good
-        self.gaps = Gaps(core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None)
+        self.gaps = GapFinder(
+            core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None
+        )
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)
         self._upkeep = Upkeep(repositories, policies, records, sets, jobs, events, core.supervisor, clock)

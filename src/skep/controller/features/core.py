@@ -20,7 +20,7 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import RealMounts
@@ -37,7 +37,7 @@ from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.runs.copies import Copies
+from skep.controller.runs.copies import JobBuilder
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
@@ -100,7 +100,7 @@ class Core(Feature):
         self.event_log = EventLog(store, clock, options.events_kept)
         observations = Observations(catalog, world.wakeups, clock, world.fence)
         self.observations = observations
-        topology = Topology(world.plugins, clusters.standing, observations.made_in)
+        topology = Topology(world.plugins, clusters.existing_names, observations.made_in)
         self.topology = topology
         self.homes = GroupHomes(store, world.plugins, options.host, catalog, topology)
         roster = Roster(store, catalog, clusters)
@@ -127,7 +127,7 @@ class Core(Feature):
         clock = world.clock
         self.run_records = RunRecords(self.store)
         name = options.controller
-        copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
+        copies = JobBuilder(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
         self.helper_image = HelperImage(self.store, options.backup_image)
         self.repositories = ResticRepositories(self.store, options.repositories, is_installed=bool(options.installed))
         self.jobs = Jobs(clusters, static, name)
@@ -158,7 +158,7 @@ class Core(Feature):
         )
         self.publish = self.status.monitor.set_problems
         self.maintenance_records = MaintenanceRecords(self.store, self.event_log)
-        holds = Holds(self.maintenance_records, clock)
+        holds = MaintenanceHolds(self.maintenance_records, clock)
         self.maintenance_holds = holds
         self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)

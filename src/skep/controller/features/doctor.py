@@ -2,9 +2,9 @@
 
 from skep.controller.automation.doctor_schedules import DoctorSchedules
 from skep.controller.disks.disks import DISKS, DiskParts, Disks
-from skep.controller.disks.gauge import Gauge
+from skep.controller.disks.gauge import DiskGauge
 from skep.controller.disks.needs import StoredNeeds
-from skep.controller.disks.sweeps import Sweeps
+from skep.controller.disks.sweeps import ImageSweeper
 from skep.controller.doctor.doctor import Doctor
 from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.join_tests import JoinTests
@@ -31,8 +31,8 @@ class DoctorFeature(Feature):
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
-        sweeps = Sweeps(world.clusters, world.static, core.node_engines, needs)
-        gauge = Gauge(core.node_facts)
+        sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs)
+        gauge = DiskGauge(core.node_facts)
         login_for = core.client_logins.for_image
         show = core.status.monitor.set_disks
         parts = DiskParts(

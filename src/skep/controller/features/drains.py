@@ -55,7 +55,7 @@ class DrainFeature(Feature):
             events,
             clock,
             observations,
-            backups.places,
+            backups.cluster_volumes,
             backups.searches,
             core.stack_records,
             backups.gaps,

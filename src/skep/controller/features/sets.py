@@ -6,9 +6,9 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.driver import StackTransferDriver
-from skep.controller.sets.plans import StackPlans
-from skep.controller.sets.scratch import Scratch
-from skep.controller.sets.sweeps import Sweeps
+from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.scratch import ScratchCleaner
+from skep.controller.sets.sweeps import ScratchSweeper
 from skep.controller.sets.transfers import StackTransfers
 
 
@@ -20,13 +20,15 @@ class SetFeature(Feature):
         clock = core.clock
         supervisor = core.supervisor
         self._is_shared = core.options.host is not None
-        plans = StackPlans(records, backups.places, backups.policies, backups.stack_volumes, backups.jobs)
-        apps = AppJobs(
+        plans = StackTransferPlanner(
+            records, backups.cluster_volumes, backups.policies, backups.stack_volumes, backups.jobs
+        )
+        app_jobs = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
         )
-        scratch = Scratch(core.jobs, core.node_engines.if_known, core.helper_image, clock)
-        self._driver = StackTransferDriver(plans, apps, scratch, core.event_log, clock, supervisor)
-        self._sweeps = Sweeps(plans, scratch, clock, supervisor)
+        scratch = ScratchCleaner(core.jobs, core.node_engines.if_known, core.helper_image, clock)
+        self._driver = StackTransferDriver(plans, app_jobs, scratch, core.event_log, clock, supervisor)
+        self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 

@@ -12,10 +12,10 @@ from skep.controller.clusters import machine_identity
 from skep.controller.clusters.join_tokens import TokenRotation
 from skep.controller.clusters.machine_identity import SWARM_TAG
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.clusters.topology import Place, Topology, removed_first, why_astray
+from skep.controller.clusters.topology import Place, Topology, removed_first, why_no_cluster
 from skep.controller.groups.homes import GroupHomes, Hold
 from skep.controller.groups.machine_reach import MachineReach
-from skep.controller.loop.backend import DrainScope, NowhereActuator, Resolved
+from skep.controller.loop.backend import DrainScope, Resolved, UnavailableActuator
 from skep.controller.repository.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
@@ -264,7 +264,7 @@ class Group:
     place: Place
     ends: bool
     joined: bool = False
-    astray: str = ""
+    no_cluster: str = ""
     lapsed: str = ""
     first: Spec | None = None
     idle: bool = False
@@ -318,10 +318,10 @@ class GroupBackend:
             return _held(_desired(document, spec, place), record, place, hold)
         group = self._group(document, spec, place, places)
         record = await self._joined(group.place, record)
-        astray = why_astray(group.place, record, self._topology.names(world))
+        no_cluster = why_no_cluster(group.place, record, self._topology.names(world))
         lapsed = await self._lapsed(group, record)
         idle = record.settled == asked.generation and not record.ledger.entries
-        group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=lapsed, idle=idle)
+        group = replace(group, joined=bool(record.made_in), no_cluster=no_cluster, lapsed=lapsed, idle=idle)
         role = place.role
         desired = replace(
             _desired(document, spec, place),
@@ -330,7 +330,7 @@ class GroupBackend:
             max_unavailable=machine_identity.max_unavailable(spec, role),
             formed=role is not Role.MANAGER or await self._may_be_formed(group),
             hold=await self._hold(group),
-            hold_removal=(removed_first(group.place, places) or astray) if document.removed else "",
+            hold_removal=(removed_first(group.place, places) or no_cluster) if document.removed else "",
             drains_max=1 if role is not None and not group.ends else 0,
             limits=self._limits_of(group),
             own=self._own,
@@ -345,7 +345,7 @@ class GroupBackend:
             actuator,
             group.place.cluster,
             poll_s,
-            refusal="" if document.removed else astray,
+            refusal="" if document.removed else no_cluster,
             share=self._share(group, places),
             before_acting=partial(self._homes.settle, spec),
         )
@@ -387,7 +387,7 @@ class GroupBackend:
     def _ends(self, cluster: str, managers: Sequence[Place]) -> bool:
         """Whether the whole cluster is being deleted. Static clusters and those of freed groups stay."""
         if not managers:
-            return bool(cluster) and cluster not in self._clusters.standing()
+            return bool(cluster) and cluster not in self._clusters.existing_names()
         return all(p.ends for p in managers)
 
     async def _may_be_formed(self, group: Group) -> bool:
@@ -424,8 +424,8 @@ class GroupBackend:
         """Return why creation must wait. Workers that cannot boot in advance need a manager to join."""
         if group.reach and group.place.role is Role.MANAGER:
             return await group.reach.why_no_way(group.spec, group.place)
-        if group.astray or group.place.role is not Role.WORKER or can(group.instance, Bootable):
-            return group.astray
+        if group.no_cluster or group.place.role is not Role.WORKER or can(group.instance, Bootable):
+            return group.no_cluster
         try:
             await self._clusters.manager(group.place.cluster)
         except NotReadyError as error:
@@ -465,7 +465,7 @@ def _desired(document: SpecDocument, spec: GroupSpec, place: Place) -> Desired:
 
 def _held(desired: Desired, record: Record, place: Place, hold: Hold) -> Resolved:
     """Resolve a group whose machines this server cannot see. Its actions in flight wait for a server that can."""
-    unseen = NowhereActuator(Observed(silent=frozenset({EVERYTHING}), why=hold.why, elsewhere=hold.elsewhere))
+    unseen = UnavailableActuator(Observed(silent=frozenset({EVERYTHING}), why=hold.why, elsewhere=hold.elsewhere))
     return Resolved(replace(desired, hold=hold.why), record, unseen, place.cluster, refusal=hold.why)
 
 
@@ -635,8 +635,8 @@ class GroupActuator:
 
     async def _require_cluster(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
         """Raise NotReadyError if the machines' Swarm is unavailable, so that they are not mistaken for unjoined."""
-        if group.astray and (listed or group.joined):
-            raise NotReadyError(group.astray)
+        if group.no_cluster and (listed or group.joined):
+            raise NotReadyError(group.no_cluster)
         if group.joined and not group.ends:
             await self._clusters.state(group.place.cluster)
         elif group.place.role is Role.WORKER and not group.place.removed and any(SWARM_TAG in d.tags for d in listed):

@@ -15,7 +15,7 @@ from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import MoveAdviser
-from skep.controller.loop.backend import Backend, NowhereActuator, Resolved
+from skep.controller.loop.backend import Backend, Resolved, UnavailableActuator
 from skep.controller.volume_pins import Pins, change_mark
 from skep.model.copy_marks import marks_on
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, SkepError, UnavailableError
@@ -50,7 +50,7 @@ class DataGuard:
         resolved = await self.groups.resolve(document, record, world)
         cluster = resolved.cluster
         actuator = resolved.actuator
-        if resolved.desired.role is None or cluster in self.pins.shared or isinstance(actuator, NowhereActuator):
+        if resolved.desired.role is None or cluster in self.pins.shared or isinstance(actuator, UnavailableActuator):
             return resolved
         known_since_s = min((revision.when_s for revision in document.history if revision.generation == 1), default=0.0)
         advise = partial(self.adviser.advised, cluster, resolved.share.beside, record.ledger)

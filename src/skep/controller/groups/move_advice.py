@@ -14,7 +14,7 @@ from skep.model.spec import Key
 from skep.model.state import Desired, Ledger, Member, MoveAdvice, Observed
 from skep.planner.backups.targets import after_move, movable, name_of, targets
 from skep.planner.data_holds import holds_data
-from skep.planner.planner import departing
+from skep.planner.planner import departing_members
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
 
 
@@ -23,7 +23,7 @@ async def departing_nodes(observations: Observations, groups: Iterable[Key]) -> 
     found: set[str] = set()
     for key in groups:
         if seen := observations.seen(key):
-            found |= _node_ids(departing(seen.desired, seen.observed, (await observations.record(key)).ledger))
+            found |= _node_ids(departing_members(seen.desired, seen.observed, (await observations.record(key)).ledger))
     return found
 
 
@@ -45,7 +45,7 @@ class MoveAdviser:
         """Add its moves to each healthy machine that is kept for its data. `beside` are the Swarm's other groups."""
         if not any(holds_data(desired, member) for member in observed.members):
             return observed
-        going = departing(desired, observed, ledger)
+        going = departing_members(desired, observed, ledger)
         held = [member for member in going if member.healthy and member.node and holds_data(desired, member)]
         if not held or (survey := await self._survey(cluster)) is None:
             return observed

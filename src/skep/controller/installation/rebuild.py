@@ -32,10 +32,10 @@ from skep.model.state import ServiceImage
 from skep.model.transfers import BackupSearch, TransferState
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.installation import rebuild as plans
-from skep.planner.installation.rebuild import Findings
+from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.render.constraints import is_open
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.gaps import Holdings, gaps
+from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.volumes.pins import linked
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
@@ -108,7 +108,7 @@ class Rebuilds:
         warnings = (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, findings))
         return RebuildView(
             tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
-            tuple(map(str, gaps(Holdings(stacks, workloads, repositories, addresses, covered, images.unknown)))),
+            tuple(map(str, gaps(ClusterContents(stacks, workloads, repositories, addresses, covered, images.unknown)))),
             (*plans.kept_lines(findings), *images.notes, *warnings, *plans.other_stacks(findings)),
         )
 
@@ -127,7 +127,7 @@ class Rebuilds:
                 found[cover.volume] = single.snapshot, f"`skep volume cancel {cover.volume} --wait`"
         return found
 
-    async def _restored_by_hand(self, findings: Findings, stacks: Collection[str]) -> list[BackupSet]:
+    async def _restored_by_hand(self, findings: RebuildFacts, stacks: Collection[str]) -> list[BackupSet]:
         """The sets that a user has restored in place of the chosen ones."""
         sets = []
         succeeded = TransferState.SUCCEEDED
@@ -146,7 +146,7 @@ class Rebuilds:
         for volume in sorted(volumes):
             await self.pins.transfers.change(self.cluster, volume, lambda document: replace(document, search=search))
 
-    async def _pin_found(self, findings: Findings) -> None:
+    async def _pin_found(self, findings: RebuildFacts) -> None:
         """Pin the volumes that exist already to their nodes.
 
         A new volume of the same service could otherwise be pinned first, to another node.
@@ -164,7 +164,7 @@ class Rebuilds:
 
     async def _find(
         self, workloads: Sequence[WorkloadSpec], covers: Sequence[plans.Cover], empty: Collection[str], before: Rebuild
-    ) -> Findings:
+    ) -> RebuildFacts:
         """Look for the volumes on the nodes, and list the repositories of the missing ones. Raises RefusedError."""
         await self.marks.recall(self.cluster)
         nodes = await (await self.clusters.manager(self.cluster)).nodes()
@@ -186,7 +186,7 @@ class Rebuilds:
             raise RefusedError("\n".join([*errors, way_out]))
         listings = {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Listing)}
         begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
-        return Findings(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
+        return RebuildFacts(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
 
     async def _copies(self, volume: str, nodes: Sequence[Node]) -> tuple[frozenset[str], frozenset[str]]:
         """The IDs of the nodes with a whole copy of the volume, and of those that are meant to get one.

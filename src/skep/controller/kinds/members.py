@@ -134,7 +134,7 @@ class MemberKind(KindHandler):
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
         document = await forget()
-        await self._observations.let_go(key)
+        await self._observations.erase_freed(key)
         return ChangeView(str(key), "freed", document.generation)
 
     # --- Plans
@@ -163,12 +163,12 @@ class MemberKind(KindHandler):
         before = reconciler.seen(key)
         record = await self._observations.record(key)
         view = key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
-        if self._observations.is_standing_by and not document.fault:
+        if self._observations.is_follower and not document.fault:
             view = with_error(view, UNOBSERVED, self._now())
         return view, before.at_s if before else None
 
     async def describe(self, document: SpecDocument) -> KeyView:
-        state = await self._observations.standing(document.key)
+        state = await self._observations.key_state(document.key)
         view = after_losses((await self.summary(document))[0], self._observations.recent_losses())
         return await self._parts.nodes.with_machines(await described(view, state.seen, state.record, self._now()))
 

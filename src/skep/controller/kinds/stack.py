@@ -185,7 +185,7 @@ class StackKind(KindHandler):
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
         document = await forget()
-        await self._parts.observations.let_go(key)
+        await self._parts.observations.erase_freed(key)
         if self._reconciler is not None:
             await self._reconciler.free_workloads(key)
         return ChangeView(str(key), "freed", document.generation, rotated=rotated_objects(document))

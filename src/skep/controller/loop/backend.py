@@ -70,7 +70,7 @@ class Backend(Protocol):
         """Drop the state kept for an object whose deletion is complete. Idempotent."""
 
 
-class NowhereActuator:
+class UnavailableActuator:
     """Implements ports.Actuator without a usable cluster: returns a fixed observation and rejects all actions."""
 
     def __init__(self, left: Observed) -> None:

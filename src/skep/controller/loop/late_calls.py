@@ -40,7 +40,7 @@ class LateCalls:
     async def begin(self, documents: Sequence[SpecDocument], records: RecordRepository) -> None:
         """Mark the objects that may have creations in flight. Call this before the first reconcile."""
         self._paths = {stored.key for stored in await self._store.list(LATE_PATH)}
-        busy = {f"{LATE_PATH}{d.key}" for d in documents if _may_be_creating(d, await records.glance(d.key))}
+        busy = {f"{LATE_PATH}{d.key}" for d in documents if _may_be_creating(d, await records.peek(d.key))}
         await asyncio.gather(*(self._store.put(path, b"1") for path in sorted(busy - self._paths)))
         self._paths |= busy
 

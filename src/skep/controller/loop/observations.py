@@ -37,7 +37,7 @@ class Observations:
     """The one way in to the records and the reconcilers.
 
     Both exist only once a term of leadership has begun. Until then, queries raise UnavailableError.
-    `ready` is set while the loop runs. A follower has reconcilers that never run, and sets `is_standing_by`.
+    `ready` is set while the loop runs. A follower has reconcilers that never run, and sets `is_follower`.
     """
 
     def __init__(self, catalog: SpecCatalog, wakeups: Wakeups, clock: Clock, fence: Fence = no_fence) -> None:
@@ -48,7 +48,7 @@ class Observations:
         self._records: RecordRepository | None = None
         self._reconcilers: dict[Kind, Reconciler] = {}
         self.ready = asyncio.Event()
-        self.is_standing_by = False
+        self.is_follower = False
 
     def begin(self, records: RecordRepository) -> None:
         self._records = records
@@ -77,21 +77,21 @@ class Observations:
         self.records()
 
     async def record(self, key: Key) -> Record:
-        return await self.records().glance(key)
+        return await self.records().peek(key)
 
     def made_in(self, key: Key) -> str:
         """The cluster that holds the object's members, or ""."""
         return self.records().made_in(key)
 
-    async def mend(self, key: Key) -> None:
+    async def reset_unreadable(self, key: Key) -> None:
         """Reset an unreadable record, which blocks its object until the next change."""
         if self._records is not None:
-            await self._records.mend(key)
+            await self._records.reset_unreadable(key)
 
-    async def let_go(self, key: Key) -> None:
+    async def erase_freed(self, key: Key) -> None:
         """Erase the record of a freed object."""
         if self._records is not None:
-            await self._records.let_go(key)
+            await self._records.erase_freed(key)
 
     # --- Reconciles
 
@@ -104,7 +104,7 @@ class Observations:
         """The result of the last reconcile. None before the first, and for a kind without members."""
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
 
-    async def standing(self, key: Key) -> KeyState:
+    async def key_state(self, key: Key) -> KeyState:
         reconciler = self.reconciler(key.kind)
         return KeyState(reconciler.seen(key), await self.record(key), reconciler.trouble(key))
 

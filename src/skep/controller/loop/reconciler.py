@@ -49,7 +49,7 @@ from skep.planner.explain.conditions import conditions, is_converged, is_deletio
 from skep.planner.explain.messages import HALTED, STOPPED, STOPPING, events_between, explain_action
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
 from skep.planner.invariants import check_plan
-from skep.planner.members import record_completions, remaining
+from skep.planner.members import record_completions, without_completed_slots
 from skep.planner.planner import creation_count, removal_count, without_pacing
 from skep.planner.planner import plan as make_plan
 from skep.planner.rollout import why_failed
@@ -392,7 +392,7 @@ class Reconciler:
         if record.observed_generation != document.generation:
             record = replace(record, ledger=ledgers.forgive(record.ledger))
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
-        desired = remaining(desired, observed, settled.ledger)
+        desired = without_completed_slots(desired, observed, settled.ledger)
         if document.removed and is_deletion_done(observed, settled.ledger):
             why = resolved.lingers or self._lingers(key)
             if not why:
@@ -641,7 +641,7 @@ class Reconciler:
         )
         owner = before.owner if before and not before.removed else None
         asked = replace(asked, owner=replace(owner, image=None) if owner else None)
-        return (await self._backend.resolve(asked, await self._records.glance(spec.key), world)).record
+        return (await self._backend.resolve(asked, await self._records.peek(spec.key), world)).record
 
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
         """Plan as if `world` were the stored specs, without acting.
@@ -649,7 +649,7 @@ class Reconciler:
         Temporary holds are ignored, since they only delay the plan. Refusals still apply. No target of a move is
         named, because the change may yet create the best one.
         """
-        before = await self._records.glance(document.key)
+        before = await self._records.peek(document.key)
         hidden = self._catalog.hidden_values(document.key) | hidden_in(document.spec)
         with hidden.removed_from_errors():
             resolved = await self._backend.resolve(document, before, world)
@@ -658,7 +658,7 @@ class Reconciler:
         desired, ledger = without_pacing(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
         observed = without_advice(await observe(resolved.actuator, desired, hidden))
         ledger = record_completions(desired, observed, ledger)
-        desired = remaining(desired, observed, ledger)
+        desired = without_completed_slots(desired, observed, ledger)
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())
 
 

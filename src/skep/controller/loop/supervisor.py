@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.tasks import start_task
-from skep.model.errors import NotReadyError, SkepError, StaleTermError, UnavailableError, leaves, shortened
+from skep.model.errors import NotReadyError, SkepError, StaleTermError, UnavailableError, leaf_errors, shortened
 from skep.model.overview import ProblemView
 from skep.planner.explain.server_problems import TaskFailure, task_problem
 from skep.ports import Clock
@@ -47,8 +47,8 @@ class Attempt:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
         if error is None:
             self.on_success()
-        elif isinstance(error, Exception) and not any(isinstance(leaf, StaleTermError) for leaf in leaves(error)):
-            self.error = self.on_error(leaves(error)[0])
+        elif isinstance(error, Exception) and not any(isinstance(leaf, StaleTermError) for leaf in leaf_errors(error)):
+            self.error = self.on_error(leaf_errors(error)[0])
         return bool(self.error)
 
 

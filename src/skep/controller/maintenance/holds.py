@@ -9,7 +9,7 @@ from skep.planner.maintenance.holds import excuses, hold_of_backup, hold_of_job
 from skep.ports import Clock
 
 
-class Holds:
+class MaintenanceHolds:
     """Tells the schedules of jobs and backups whether they must wait for a round, and rounds whether a backup starts.
 
     It reads only the stored rounds, so it is right as soon as this server leads.

@@ -9,9 +9,9 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.node_facts.mounts import likely
+from skep.controller.node_facts.mounts import may_have_data
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
@@ -19,7 +19,7 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.urls import Urls
 from skep.controller.workloads.swarm.group_readiness import Readiness
-from skep.model.engine import ALIVE, LIVE, Node
+from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
 from skep.model.maintenance import PortReply, RoundStep, StoredRound
 from skep.model.nodes import address_of, serves
@@ -55,7 +55,7 @@ class MaintenanceParts:
     host_control: HostControl | None
     queue: DrainQueue
     transfers: TransferRecords
-    holds: Holds
+    holds: MaintenanceHolds
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
     node_facts: NodeFacts
@@ -82,7 +82,7 @@ class MaintenanceParts:
                 if only_nodes:
                     return SwarmData(await manager.nodes(), (), (), {})
                 services = await manager.services()
-                tasks = await manager.tasks({"desired-state": sorted(LIVE)})
+                tasks = await manager.tasks({"desired-state": sorted(WANTED_STATES)})
                 return SwarmData(await manager.nodes(), services, tasks, {})
         except TimeoutError:
             self.clusters.doubt(cluster)
@@ -125,7 +125,7 @@ async def _observe_host(parts: MaintenanceParts, stored: StoredRound, facts: Rou
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
             boot = await parts.hosts.boot(endpoint) if endpoint else None
             # `RoundFacts.predict` uses the mounts that this look remembers.
-            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=likely)
+            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=may_have_data)
             return replace(facts, endpoint=endpoint, boot=boot)
         case RoundStep.RUN | RoundStep.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
@@ -163,7 +163,7 @@ async def _observe_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Ro
         facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
     if node and round.step in (RoundStep.DRAIN, RoundStep.RUN, RoundStep.REBOOT):
         tasks = await parts.steps(cluster).tasks_on(node)
-        count = sum(task.state in ALIVE for task in tasks)
+        count = sum(task.state in ALIVE_STATES for task in tasks)
         facts = replace(facts, tasks_here=count, trouble=parts.queue.detail(cluster, node))
     if node and round.step is RoundStep.MOVE:
         facts = replace(facts, trouble=await parts.steps(cluster).moves.failure(node))

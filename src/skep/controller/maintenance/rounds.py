@@ -8,7 +8,7 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.maintenance.driver import RoundDriver
 from skep.controller.maintenance.observation import MaintenanceParts, error_text
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.controller.node_facts.mounts import likely
+from skep.controller.node_facts.mounts import may_have_data
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
@@ -52,7 +52,7 @@ class Rounds:
 
     async def get(self, cluster: str) -> Round:
         """The cluster's present round, or else its last one."""
-        if self._parts.observations.is_standing_by:
+        if self._parts.observations.is_follower:
             await self.records.load()
         if (stored := self.records.of(cluster).last) is None:
             await self._nodes.names(cluster)  # raises a better error for an unknown cluster
@@ -181,7 +181,7 @@ class Rounds:
         """Continue a stopped round. A running one takes `ignored` and `force` too, and so goes past a wait."""
         before = await self.get(cluster)
         if self._parts.queue.mounts.has_found_files:  # the user may have removed them
-            await self._parts.queue.mounts.for_request(cluster, wanted=likely)
+            await self._parts.queue.mounts.for_request(cluster, wanted=may_have_data)
         # Of two nodes with one name, the one that is not yet ignored comes last, and so gets the name.
         planned = sorted(before.nodes, key=lambda node: node.id not in before.ignored)
         known = {name: node.id for node in planned for name in (node.name, node.id)}

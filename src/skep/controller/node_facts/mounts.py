@@ -35,12 +35,12 @@ Wanted = Callable[[LiveContainer, Sequence[AnonymousMount] | None], bool]
 """Whether a container is worth a job, given its anonymous mounts. None means that they are unknown."""
 
 
-def every(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
+def every_container(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
     """Choose every container for a job, so that nothing stays unknown."""
     return True
 
 
-def likely(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
+def may_have_data(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
     """Choose only the containers that have data, or are known to have an anonymous volume.
 
     This is for everyday commands, which should not wait for a job because of a service without any known volume.
@@ -67,13 +67,13 @@ class RealMounts:
         self.listeners: list[Callable[[], None]] = []
 
     async def look(
-        self, cluster: str, services: Collection[str] | None = None, node_id: str = "", wanted: Wanted = every
+        self, cluster: str, services: Collection[str] | None = None, node_id: str = "", wanted: Wanted = every_container
     ) -> MountReport:
         """Look at the containers of these services, or of all. Raises the errors of the Swarm's managers."""
         return await self._read(cluster, await self._list(cluster, services, node_id), wanted)
 
     async def for_request(
-        self, cluster: str, services: Collection[str] | None = None, node_id: str = "", wanted: Wanted = every
+        self, cluster: str, services: Collection[str] | None = None, node_id: str = "", wanted: Wanted = every_container
     ) -> MountReport:
         """Like `look`, within REQUEST_S. After a failure, the report has a warning and the results of earlier looks."""
         containers: Sequence[LiveContainer] | None = None
@@ -146,7 +146,7 @@ class RealMounts:
                     uses = (use for use in container.volumes if is_named_by_docker(use.name))
                     self._known.setdefault(container.id, [AnonymousMount(use.name, use.target) for use in uses])
 
-    def doubtful(self, containers: Sequence[LiveContainer], wanted: Wanted = every) -> list[LiveContainer]:
+    def doubtful(self, containers: Sequence[LiveContainer], wanted: Wanted = every_container) -> list[LiveContainer]:
         """The `wanted` containers that need a job: their mounts are unknown, or could hold files that matter."""
         found = []
         for container in containers:

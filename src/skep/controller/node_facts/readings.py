@@ -52,7 +52,7 @@ class _Log:
     answered_s: float
 
 
-class Reading:
+class ProbeJob:
     """One probe job, from its creation to the result of each node.
 
     Call `start`, and then one of `results`, `reports` and `links`. Only `start` raises an error of the Swarm. `missing`

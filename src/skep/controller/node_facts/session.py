@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from skep.controller.node_facts.probes import Probes
-from skep.controller.node_facts.readings import Parser, Reading
+from skep.controller.node_facts.readings import Parser, ProbeJob
 from skep.controller.runs.jobs import Jobs
 from skep.model.doctor import Finding, NodeReport, NoReport, Obstacle
 from skep.model.engine import Node
@@ -79,13 +79,13 @@ class ProbeSession:
         seen = await reading.links(grace_s)
         return [*overlay_findings(kind, nodes, absences(nodes) | reading.missing, seen)]
 
-    def _job(self, name: str, nodes: Sequence[Node]) -> tuple[Target, Reading]:
+    def _job(self, name: str, nodes: Sequence[Node]) -> tuple[Target, ProbeJob]:
         """Prepare a job for those of the nodes that can take it. This creates nothing yet."""
         name = f"{self.prefix}-{name}"
         able = {node.id: node for node in nodes if not absence(node)}
         others = [node for node in self.nodes if node.id not in able]
         target = Target(name, self.image, self.probes.labels(name), [*able.values()], others)
-        return target, Reading(self.jobs, self.cluster, target, self.clock)
+        return target, ProbeJob(self.jobs, self.cluster, target, self.clock)
 
 
 def absences(nodes: Iterable[Node]) -> dict[str, NoReport]:

@@ -35,10 +35,10 @@ from skep.model.nodes import (
     is_maintained,
     labels_with,
 )
-from skep.model.service_drain import nodes_left
+from skep.model.service_drain import excluded_nodes
 from skep.model.views import DrainEffectView
 from skep.model.volumes import volumes_on
-from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, moving, pending_replicas
+from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, pending_replicas, slots_to_move
 from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, harm, move_effects, transfer_effect
 from skep.planner.render.constraints import is_open
@@ -140,7 +140,7 @@ class DrainQueue:
             availability, failure = self._failures.get(node.id, ("", ""))
             return failure if node.availability == availability else ""
         if not self._is_busy(cluster):
-            return "" if self._observations.is_standing_by else "interrupted: run `skep drain` again to continue"
+            return "" if self._observations.is_follower else "interrupted: run `skep drain` again to continue"
         attempt = self._current.get(cluster)
         if attempt is None:
             return ""
@@ -264,7 +264,7 @@ class DrainQueue:
         """Remove the stale labels, and return whether any label remains. If none does, clear the cluster's mark."""
         steps = self._steps(cluster)
         async with self._locks[cluster]:
-            nodes = await (await steps.manager()).nodes() if cluster in self._clusters.standing() else ()
+            nodes = await (await steps.manager()).nodes() if cluster in self._clusters.existing_names() else ()
             for node in filter(has_stale_label, nodes):
                 await steps.update(
                     node, lambda now: not has_stale_label(now), labels=lambda now: labels_with(now, None)
@@ -296,7 +296,7 @@ class DrainQueue:
     async def _next(self, cluster: str) -> "_Attempt | None":
         """Return the next drain. If there is none, clear the cluster's mark."""
         async with self._locks[cluster]:
-            queued = await self._queued(cluster) if cluster in self._clusters.standing() else []
+            queued = await self._queued(cluster) if cluster in self._clusters.existing_names() else []
             if queued:
                 node, drain = queued[0]
                 steps = NodeDrain(self._clusters, cluster, self._clock, self._rng, drain.accepted)
@@ -310,7 +310,7 @@ class DrainQueue:
     async def _queued(self, cluster: str) -> list[tuple[Node, Drain]]:
         """Return the unfinished drains, a started one first. Cleans up after nodes that were activated in mid-drain."""
         manager = await self._clusters.manager(cluster)
-        avoided = {node for service in await manager.services() for node in nodes_left(service.spec)}
+        avoided = {node for service in await manager.services() for node in excluded_nodes(service.spec)}
         nodes = await manager.nodes()
         for node in nodes:
             if node.availability == "active" and (DRAIN_LABEL in node.labels or node.id in avoided):
@@ -409,7 +409,7 @@ class _Attempt:
         """Wait for the node's runs, and move skep's services off it. Return why to cancel the drain, or ""."""
         node = self.node
         tasks = await self._steps.tasks_on(node)
-        self._slots = moving(tasks, again=node.availability == "drain")
+        self._slots = slots_to_move(tasks, again=node.availability == "drain")
         runs = active_runs(tasks)
         if node.availability == "drain" or node.state == "down":
             return ""

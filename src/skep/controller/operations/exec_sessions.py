@@ -7,7 +7,7 @@ import random
 
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
 from skep.controller.repository.events import EventLog
-from skep.controller.status.replica_views import lasting
+from skep.controller.status.replica_views import short_duration
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.phrases import EXEC_TITLE, exec_session, exec_started, title_of_started
@@ -77,7 +77,7 @@ class ExecSessions:
             raise
         finally:
             self._open -= 1
-            text = f"{title} ended after {lasting(self._clock.monotonic_s() - started_s)}: {outcome}"
+            text = f"{title} ended after {short_duration(self._clock.monotonic_s() - started_s)}: {outcome}"
             await self._end(key, text, unfinished)
         return result
 

@@ -19,7 +19,7 @@ from skep.controller.status.replica_views import names_of
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import error_of
-from skep.model.engine import LIVE, Node, Task
+from skep.model.engine import WANTED_STATES, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.nodes import address_of
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
@@ -188,7 +188,7 @@ def _matches(replica: Replica, selector: str) -> bool:
 
 def _readiness(replica: Replica) -> tuple[bool, bool]:
     """Sort tasks that are being stopped last, and those that are still starting before them."""
-    return (replica.task is not None and replica.task.desired_state not in LIVE, replica.state != "running")
+    return (replica.task is not None and replica.task.desired_state not in WANTED_STATES, replica.state != "running")
 
 
 def _running_names(replicas: Sequence[Replica]) -> str:

@@ -230,7 +230,7 @@ class Nodes:
         """Return the machines by node ID, as their groups last observed them."""
         machines = {}
         for key in await self._groups_on(cluster):
-            state = await self._observations.standing(key)
+            state = await self._observations.key_state(key)
             leaving = {
                 e.member for e in state.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)
             }

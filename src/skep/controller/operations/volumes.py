@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from dataclasses import replace
 from functools import partial
 
-from skep.controller.backups.places import TASK_LABEL, Places
+from skep.controller.backups.cluster_volumes import TASK_LABEL, ClusterVolumes
 from skep.controller.backups.searches import BackupSearches
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.sets.gaps import Gaps
+from skep.controller.sets.gaps import GapFinder
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Container, Node
@@ -71,14 +71,14 @@ class Volumes:
         event_log: EventLog,
         clock: Clock,
         observations: Observations,
-        places: Places,
+        cluster_volumes: ClusterVolumes,
         searches: BackupSearches,
         stacks: StackTransferRecords,
-        gaps: Gaps,
+        gaps: GapFinder,
     ) -> None:
         self._stacks = stacks
         self._gaps = gaps
-        self._places = places
+        self._cluster_volumes = cluster_volumes
         self._transfers = pins.transfers
         self._searches = searches
         self._pins = pins
@@ -110,12 +110,14 @@ class Volumes:
 
     async def _listed(self, cluster: str) -> VolumeListView | None:
         """The volumes of one cluster, or None if it is neither a Swarm nor made of plain Engines."""
-        if self._places.is_plain(cluster) and not self._kept_on_engines(cluster, await self._places.specs(cluster)):
+        if self._cluster_volumes.is_plain(cluster) and not self._kept_on_engines(
+            cluster, await self._cluster_volumes.specs(cluster)
+        ):
             return VolumeListView()
         try:
             async with asyncio.timeout(LIST_S):
-                if (engines := await self._places.engine_volumes(cluster)) is not None:
-                    return await self._on_engines(cluster, engines, await self._places.specs(cluster))
+                if (engines := await self._cluster_volumes.engine_volumes(cluster)) is not None:
+                    return await self._on_engines(cluster, engines, await self._cluster_volumes.specs(cluster))
                 survey = await self._survey(cluster, await self._clusters.manager(cluster))
         except (SkepError, TimeoutError) as error:
             if self._nodes.why_no_swarm(cluster):
@@ -153,10 +155,10 @@ class Volumes:
         self, cluster: str, views: Sequence[VolumeView], nodes: Sequence[Node] = ()
     ) -> tuple[VolumeView, ...]:
         """Add what the store knows. An old copy is gone for skep once its node has left the `nodes`, if known."""
-        if self._observations.is_standing_by:
+        if self._observations.is_follower:
             await self._transfers.load()
             await self._stacks.load()
-        policies = backup_policies(await self._places.specs(cluster)) if views else {}
+        policies = backup_policies(await self._cluster_volumes.specs(cluster)) if views else {}
 
         def completed(view: VolumeView) -> VolumeView:
             record = self._transfers.of(cluster, view.name)
@@ -215,7 +217,9 @@ class Volumes:
         try:
             async with asyncio.timeout(DESCRIBE_S):
                 if self._nodes.why_no_swarm(cluster):
-                    listed = await self._on_engines(cluster, await self._places.engine_volumes(cluster) or (), specs)
+                    listed = await self._on_engines(
+                        cluster, await self._cluster_volumes.engine_volumes(cluster) or (), specs
+                    )
                     return tuple(view for view in listed.volumes if view.name in names)
                 data = await self._read_own(cluster, {spec.name for spec in specs})
         except (SkepError, TimeoutError):
@@ -263,7 +267,7 @@ class Volumes:
         return (note,)
 
     async def _survey(self, cluster: str, manager: Engine) -> VolumeSurvey:
-        await self._places.marks.recall(cluster)
+        await self._cluster_volumes.marks.recall(cluster)
         data = await self._pins.read(cluster, manager)
         specs = () if cluster in self._pins.shared else await self._pins.declared(cluster)
         return changes.survey_of(data, specs, await self._pins.sites(cluster, data))
@@ -280,7 +284,9 @@ class Volumes:
             raise RefusedError(f"the clusters {', '.join(clusters)} each have a volume {volume}. Add --cluster")
         if not clusters:
             for other in await self._nodes.names(request.cluster):
-                if (why := self._nodes.why_no_swarm(other, "pins")) and await self._places.is_used(other, volume):
+                if (why := self._nodes.why_no_swarm(other, "pins")) and await self._cluster_volumes.is_used(
+                    other, volume
+                ):
                     raise RefusedError(why)
             advice = did_you_mean(volume, (view.name for view in found.volumes)) or ": see `skep volume ls`"
             raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
@@ -329,7 +335,7 @@ class Volumes:
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
             self._require_pinnable(cluster, survey, request.volume)
-            volumes = changes.together(survey, request.volume)
+            volumes = changes.volumes_sharing_node(survey, request.volume)
             self._require_idle(cluster, volumes)
             seen = {volume: await self._look(cluster, survey, volume, node_id) for volume in volumes}
             site = survey.site(request.volume)
@@ -340,7 +346,7 @@ class Volumes:
             plan = _pin_plan(cluster, survey, seen, target)
             plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
             restarted = [service.name for service in changes.to_constrain(survey, volumes)]
-            report = await self._places.stops.mounts.for_request(cluster, restarted)
+            report = await self._cluster_volumes.stops.mounts.for_request(cluster, restarted)
             plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.cautions))
             if request.dry_run or not request.force:
                 new = [volume for volume in volumes if not (survey.site(volume).pin or seen[volume].has)]
@@ -369,7 +375,7 @@ class Volumes:
         ]
         if not damaged:
             return None
-        cluster = await self._places.cluster_of(volume, request.cluster)
+        cluster = await self._cluster_volumes.cluster_of(volume, request.cluster)
         if cluster not in damaged:
             return None
         loss = f"its services will run on a copy of volume {volume} that a restore has left incomplete"
@@ -388,7 +394,7 @@ class Volumes:
 
     async def _mark_accepted(self, cluster: str, volume: str) -> None:
         """Mark the partial copy that is in use as whole."""
-        if self._places.is_plain(cluster):
+        if self._cluster_volumes.is_plain(cluster):
             return
         manager = await self._clusters.manager(cluster)
         nodes = await manager.nodes()

@@ -24,12 +24,19 @@ from skep.model.state import (
     Member,
     Observed,
     Phase,
+    RecentFailures,
     Role,
-    Setbacks,
 )
 from skep.planner import placement
 from skep.planner.explain.conditions import next_progress
-from skep.planner.members import ENDED, is_current, is_exit_count, is_settled, record_completions, remaining
+from skep.planner.members import (
+    ENDED,
+    is_current,
+    is_exit_count,
+    is_settled,
+    record_completions,
+    without_completed_slots,
+)
 from skep.planner.placement import is_at_rest
 from skep.planner.render.service_spec import LEFT_SO, spec_fields
 from skep.planner.restarts import (
@@ -271,7 +278,7 @@ class FailureCounter:
         ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
         if not _has_no_listing(self._observation):
             ledger = record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
-            desired = remaining(desired, observed, ledger)
+            desired = without_completed_slots(desired, observed, ledger)
             ledger = replace(ledger, entries=entries)
         if desired.numbered and not _has_no_listing(self._observation):
             self.failures = count_exits(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
@@ -290,7 +297,7 @@ class FailureCounter:
             return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_exit_count(f)))
         return ledger
 
-    def _setbacks(self, failures: tuple[ActionFailure, ...]) -> tuple[Setbacks, ...]:
+    def _setbacks(self, failures: tuple[ActionFailure, ...]) -> tuple[RecentFailures, ...]:
         """Update the failure history used for placement. A deleted key needs none (W34)."""
         desired = self._observation.desired
         before = self._ledger

@@ -9,7 +9,7 @@ from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from skep.model.engine import Task
 from skep.model.state import Desired, Member, Observed
-from skep.model.text_cache import while_kept
+from skep.model.text_cache import cache_while_kept
 from skep.ports import Actuator, can
 from skep.specs.hidden_values import HiddenValues, SpecValues, values_of
 from skep.store.documents import is_readable, spec_of
@@ -17,7 +17,7 @@ from skep.store.documents import is_readable, spec_of
 T = TypeVar("T", Member, Task)
 
 
-@while_kept
+@cache_while_kept
 def _values_of(text: bytes) -> SpecValues:
     return values_of(spec_of(text))
 

@@ -74,7 +74,7 @@ class RecordRepository:
         """Return the records that were read or written in this term."""
         return [record for record, _ in self._cache.values()]
 
-    async def glance(self, key: Key) -> Record:
+    async def peek(self, key: Key) -> Record:
         """Read without caching, since users may ask for keys that never exist. Salvages an unreadable record."""
         known = self._cache.get(key)
         if known is not None:
@@ -98,7 +98,7 @@ class RecordRepository:
         wall_s = self._clock.wall_s()
         return decode_record(stored.value, mono_s, wall_s, RESTART_CAP_S), stored.version
 
-    async def mend(self, key: Key) -> None:
+    async def reset_unreadable(self, key: Key) -> None:
         """Replace an unreadable record with the parts that can be salvaged."""
         stored = None if key in self._cache else await self._store.get(record_path(key))
         if stored is None:
@@ -229,11 +229,11 @@ class RecordRepository:
         await self._store.delete(record_path(key), term=self.term)
         self.forget(key)
 
-    async def let_go(self, key: Key) -> None:
+    async def erase_freed(self, key: Key) -> None:
         """Erase the record of a freed key, unless actions are still in flight."""
         async with self._locks.setdefault(key, asyncio.Lock()):
             with suppress(RefusedError):  # written by a newer skep; the key's last reconcile erases it
-                if not (await self.glance(key)).ledger.entries:
+                if not (await self.peek(key)).ledger.entries:
                     await self.erase(key)
 
     def forget(self, key: Key) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 from weakref import WeakValueDictionary
 
-from skep.controller.off_loop import LARGE_BYTES, aside
+from skep.controller.off_loop import LARGE_BYTES, compute_off_loop
 from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
 from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms
@@ -20,8 +20,8 @@ from skep.ports import Store, Versioned
 from skep.specs.canonical import is_same
 from skep.specs.hidden_values import HiddenValues
 from skep.store.documents import (
-    Followed,
     Pause,
+    RecordRevisions,
     SpecDocument,
     StackOwner,
     decode,
@@ -101,7 +101,7 @@ class SpecCatalog:
             hint = f"; if Docker deployed it, take it over with `skep stack deploy -c FILE {key.name} --adopt`"
         return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
 
-    async def sound(self, key: Key) -> SpecDocument:
+    async def require_readable(self, key: Key) -> SpecDocument:
         """Like `require`, but raises RefusedError if the spec is unreadable."""
         document = await self.require(key)
         if document.fault:
@@ -348,7 +348,7 @@ class SpecCatalog:
     ) -> SpecDocument:
         """Replace the object's stop with the result of `step`, without a new generation. Raises like `undo`."""
         async with self._lock(key):
-            before = await self.sound(key)
+            before = await self.require_readable(key)
             after = replace(before, stopped=step(before.stopped))
             if after.stopped != before.stopped:
                 await self._replace(before, after, term)
@@ -357,7 +357,7 @@ class SpecCatalog:
     async def change_delivery(self, key: Key, step: Callable[[SpecDocument], Delivery]) -> None:
         """Replace a stack's delivery with the result of `step`, without a new generation. Raises like `undo`."""
         async with self._lock(key):
-            before = await self.sound(key)
+            before = await self.require_readable(key)
             if (delivery := step(before)) != before.delivery:
                 await self._replace(before, replace(before, delivery=delivery), None)
 
@@ -397,13 +397,13 @@ class SpecCatalog:
         generation = max(before.generation, followed.observed_generation)
         return replace(before, generation=generation, uid=before.uid or followed.made_for)
 
-    async def _followed(self, key: Key) -> Followed:
+    async def _followed(self, key: Key) -> RecordRevisions:
         """Read the generations and the UID that the key's record notes. Empty if it is missing or unreadable."""
         stored = await self._store.get(record_path(key))
         try:
-            return decode(Followed, stored.value) if stored else Followed()
+            return decode(RecordRevisions, stored.value) if stored else RecordRevisions()
         except RefusedError:
-            return Followed()
+            return RecordRevisions()
 
     async def extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
         """Return the revisions that are kept once `revision` is added."""
@@ -418,7 +418,7 @@ async def _parse(texts: Iterable[bytes]) -> Sequence[Results]:
     """Parse the large specs on a thread. They stay parsed for as long as the caller keeps the result."""
     large = [text for text in texts if len(text) >= LARGE_BYTES]
     results = tuple(map(keep, large))
-    await aside(large, lambda: [*map(is_readable, large)])
+    await compute_off_loop(large, lambda: [*map(is_readable, large)])
     return results
 
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping
 
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, stack_of
 from skep.controller.repository.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.text_cache import while_kept
+from skep.model.text_cache import cache_while_kept
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.planner.stacks.objects import with_deployed_names
@@ -21,7 +21,7 @@ def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
     return tuple(workload_of(service, stack.name, cluster, stack.resolve_image) for service in services)
 
 
-@while_kept
+@cache_while_kept
 def wanted_workloads(text: bytes, cluster: str) -> Mapping[str, WorkloadSpec]:
     """The workloads of a stored stack, by service."""
     stack = stack_of(text)
@@ -58,7 +58,9 @@ class OwnedWorkloads:
         self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]
     ) -> tuple[ServiceFacts, ...]:
         """The planner's input for each declared or owned service. `views` are indexed by workload name."""
-        wanted = {} if stack.removed else await aside([stack.spec], lambda: wanted_workloads(stack.spec, cluster))
+        wanted = (
+            {} if stack.removed else await compute_off_loop([stack.spec], lambda: wanted_workloads(stack.spec, cluster))
+        )
         dependencies = {service.name: service.depends_on for service in stack_of(stack.spec).contents.services}
         facts = []
         for name in sorted({*wanted, *owned}):

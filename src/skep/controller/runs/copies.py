@@ -11,7 +11,7 @@ from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.containers.actuator import ContainerActuator, ContainerWorkload
 from skep.controller.workloads.swarm.actuator import ServiceActuator, service_named, without_drains
 from skep.controller.workloads.swarm.stack_services import ClientLogins
-from skep.model.engine import EXITED_STATES, LIVE, ClusterKind
+from skep.model.engine import EXITED_STATES, WANTED_STATES, ClusterKind
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -39,7 +39,7 @@ class _Original:
 
 
 @dataclass(frozen=True, slots=True)
-class Copies:
+class JobBuilder:
     """Builds the job of a run from its workload.
 
     Methods raise NotReadyError while a run must wait, and RefusedError if it cannot start.
@@ -56,7 +56,7 @@ class Copies:
 
     async def workload(self, name: str) -> tuple[SpecDocument, WorkloadSpec]:
         """Return the stored workload. Raises NotFoundError also for a workload that is being deleted."""
-        document = await self.catalog.sound(Key(Kind.WORKLOAD, name))
+        document = await self.catalog.require_readable(Key(Kind.WORKLOAD, name))
         spec = spec_of(document.spec)
         if document.removed or not isinstance(spec, WorkloadSpec):
             raise NotFoundError(f"{document.key} is being deleted")
@@ -191,7 +191,7 @@ class Copies:
         busy = {
             task.service_id
             for task in data.tasks
-            if task.state == "running" or (task.desired_state in LIVE and task.state not in EXITED_STATES)
+            if task.state == "running" or (task.desired_state in WANTED_STATES and task.state not in EXITED_STATES)
         }
         services = (one for one in data.services if one.id in busy and RUN_LABEL not in one.labels)
         return {one.name for one in services if {*local_volumes(one.spec, written=True)}.intersection(volumes)}

@@ -8,7 +8,7 @@ from dataclasses import replace
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.controller.runs.copies import Copies
+from skep.controller.runs.copies import JobBuilder
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import Runner
@@ -29,7 +29,7 @@ class Runs:
     def __init__(
         self,
         records: RunRecords,
-        copies: Copies,
+        copies: JobBuilder,
         jobs: Jobs,
         hold: Callable[[Run], Awaitable[str]],
         event_log: EventLog,
@@ -67,7 +67,7 @@ class Runs:
 
         def make(runs: StoredRuns) -> StoredRun:
             new = history.new_run(request, spec, runs, now_s)
-            crowding = history.crowding(runs)
+            crowding = history.limit_refusal(runs)
             if not request.due_s and (refusal := crowding or history.overlap_refusal(new, spec, runs)):
                 raise RefusedError(refusal)
             if crowding:
@@ -122,7 +122,7 @@ class Runs:
         _, spec = await self._copies.workload(request.workload)
         runs = await self._records.get(spec.name)
         new = history.new_run(request, spec, runs, self._clock.wall_s())
-        refusal = history.crowding(runs) or history.overlap_refusal(new, spec, runs)
+        refusal = history.limit_refusal(runs) or history.overlap_refusal(new, spec, runs)
         sharing = "" if refusal else await self._sharing_refusal(new)
         return replace(await self._copies.plan(new), refusal=refusal or sharing, needs_sharing=bool(sharing))
 

@@ -19,8 +19,8 @@ from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.sets.app_jobs import AppJobs
-from skep.controller.sets.plans import StackPlans
-from skep.controller.sets.scratch import Scratch
+from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.scratch import ScratchCleaner
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, JobState, Order
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
@@ -45,9 +45,9 @@ class StackTransferDriver:
 
     def __init__(
         self,
-        planner: StackPlans,
+        planner: StackTransferPlanner,
         app_jobs: AppJobs,
-        scratch: Scratch,
+        scratch: ScratchCleaner,
         event_log: EventLog,
         clock: Clock,
         supervisor: Supervisor,
@@ -60,7 +60,7 @@ class StackTransferDriver:
         self._records = planner.records
         self._volume_transfers = planner.volumes
         self._restic_jobs = planner.jobs
-        self._places = planner.places
+        self._cluster_volumes = planner.cluster_volumes
         self._tasks = KeyedTasks(supervisor, "stack transfers", self._step, self._after_error)
         self._is_shared = False
         self._records.listeners.append(lambda stack: self._start_tasks())
@@ -99,7 +99,7 @@ class StackTransferDriver:
                 work = JobWork(stored, self._clock)
                 if self._is_shared:
                     # A former leader may have just asked for a copy on a real volume. `_clean` waits for that request.
-                    work.doubt(*(job_name(stored, step) for step in graphs.writers(stored)))
+                    work.doubt(*(job_name(stored, step) for step in graphs.copies_on_real_volumes(stored)))
                 self._tasks.start(key, work)
             elif work.stored != stored:
                 self._tasks.wake(key)
@@ -135,11 +135,11 @@ class StackTransferDriver:
     async def _reconcile(self, stored: StoredStackTransfer, work: _Work) -> None:
         """Observe an active transfer once. Then either store its next state, or act on the present one."""
         transfer = stored.transfer
-        if transfer.cluster not in await self._places.clusters.names():
+        if transfer.cluster not in await self._cluster_volumes.clusters.names():
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
         # The store may be older than the cluster. Correct it from the nodes' labels before anything writes a volume.
-        await self._places.marks.recall(transfer.cluster)
+        await self._cluster_volumes.marks.recall(transfer.cluster)
         facts = await self._observe(stored, work)
         wait = await self._decide(stored, work, facts)
         if wait is None:
@@ -198,7 +198,7 @@ class StackTransferDriver:
             facts,
             now_s=self._clock.wall_s(),
             idle_s=work.idle_s,
-            inner=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
+            volume_transfer=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
             other_stack_transfers=[other for other in self._records.unfinished() if other.owner != stored.owner],
             is_pruning=self._restic_jobs.is_pruning(stored.transfer.repository),
             all_volume_transfers=self._volume_transfers.records.unfinished(),
@@ -234,7 +234,7 @@ class StackTransferDriver:
         """Announce a transfer's end as an event, or log that it has reached another step."""
         if after and not after.transfer.is_active:
             await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
-            self._places.clusters.announce(before.cluster)  # a deploy or a group may have waited
+            self._cluster_volumes.clusters.announce(before.cluster)  # a deploy or a group may have waited
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
 
@@ -290,7 +290,7 @@ class StackTransferDriver:
         transfer = stored.transfer
         with suppress(RefusedError):  # too late to roll the restore back; the planner then waits for its end
             await self._volume_transfers.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
-        for step in graphs.writers(stored):
+        for step in graphs.copies_on_real_volumes(stored):
             await self._app_jobs.stop(app_order(stored, step))
 
     async def _clean(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
@@ -299,7 +299,7 @@ class StackTransferDriver:
         Nothing is removed while a copy might still write a real volume. Its service shows whether it has ended, and
         keeps its name taken, so that no late request can start it again.
         """
-        for step in graphs.writers(stored):
+        for step in graphs.copies_on_real_volumes(stored):
             order = app_order(stored, step)
             has_ended = await self._app_jobs.stop(order)
             may_be_created_late = work.is_doubted(order.name)
@@ -311,7 +311,7 @@ class StackTransferDriver:
         return StackTransferFacts(leftovers=leftovers)
 
     async def _forget_jobs(self, stored: StoredStackTransfer) -> None:
-        """Remove each step's job by its name. After `Scratch.remove`, this mainly drops its progress from memory."""
+        """Remove each step's job by its name. After `ScratchCleaner.remove`, this mainly drops its progress from memory."""
         for step in stored.steps:
             if step.kind in APP_STEPS:
                 await self._app_jobs.remove(app_order(stored, step))
@@ -320,7 +320,7 @@ class StackTransferDriver:
 
     async def _clean_after_end(self, stored: StoredStackTransfer, work: _Work) -> None:
         """Continue the clean-up of a transfer that has ended before it. Once that is done, drop the stored steps."""
-        has_cluster = stored.transfer.cluster in await self._places.clusters.names()
+        has_cluster = stored.transfer.cluster in await self._cluster_volumes.clusters.names()
         with suppress(UnavailableError, NotReadyError):  # the next cycle tries again
             leftovers = (await self._clean(stored, work)).leftovers if has_cluster else ""
             if leftovers is not None:
@@ -334,8 +334,8 @@ def _task_key(stored: StoredStackTransfer) -> str:
 def _with_progress(stored: StoredStackTransfer, wait: Wait, facts: StackTransferFacts) -> StackTransfer:
     """The transfer as users see it while it waits: with the reason, and the bytes of all that runs for it."""
     counts = [(job.done_bytes, job.total_bytes) for job in facts.jobs.values() if job]
-    if facts.inner:
-        counts.append((facts.inner.transfer.bytes_done, facts.inner.transfer.bytes_total))
+    if facts.volume_transfer:
+        counts.append((facts.volume_transfer.transfer.bytes_done, facts.volume_transfer.transfer.bytes_total))
     # A dump counts bytes without knowing its total. The sum of the other totals would then be too small.
     is_total_known = all(total or not done for done, total in counts)
     done = sum(done for done, _ in counts)

@@ -15,13 +15,13 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.transfers import Transfer
 from skep.model.volumes import Pin
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.gaps import Holdings, gaps
+from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
 
 @dataclass(frozen=True, slots=True)
-class Gaps:
+class GapFinder:
     """Lists a cluster's gaps from stored specs and from what the caller has observed. It calls no engine.
 
     last_backups: gives the last good backup of each volume of a cluster.
@@ -53,7 +53,7 @@ class Gaps:
         contents = replace(await self._declared(cluster), backed_up=self.last_backups(cluster), pins=pins)
         return tuple(gap for gap in gaps(contents) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
 
-    async def _declared(self, cluster: str) -> Holdings:
+    async def _declared(self, cluster: str) -> ClusterContents:
         """The cluster's stacks and workloads, as the store declares them."""
         documents = [document for document in await self.catalog.list() if not document.fault]
         keys_here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
@@ -71,4 +71,4 @@ class Gaps:
                 continue  # a group, or a workload that its stack has added already
             if self.has_folder and document.delivery is None:
                 foreign.append(document.key)
-        return Holdings(stacks, workloads, self.repositories.values(), foreign=foreign)
+        return ClusterContents(stacks, workloads, self.repositories.values(), foreign=foreign)

@@ -7,7 +7,7 @@ start use the same code. A set is one backup of a stack, and each of its parts i
 import asyncio
 from dataclasses import dataclass, replace
 
-from skep.controller.backups.places import Places
+from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.stack_volumes import StackVolumes
@@ -21,7 +21,7 @@ from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
 from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.plans import closed_why
+from skep.planner.backups.plans import why_closed
 from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sets import choice, plans
 from skep.planner.sets.observation import StackObservation
@@ -34,18 +34,18 @@ Planned = tuple[StoredStackTransfer, StackTransferPlanView]
 
 
 @dataclass(frozen=True, slots=True)
-class StackPlans:
+class StackTransferPlanner:
     """Plans or refuses stack transfers. The rest of the package also reaches its shared services through these fields.
 
     records: the stored stack transfers.
-    places: reads a cluster, and where its volumes are.
+    cluster_volumes: reads a cluster, and where its volumes are.
     policies: gives each stack's backup policy, and the volumes that belong to its sets.
     volumes: plans and starts the volume transfer, which stops the services and saves or fills the real volumes.
     jobs: runs restic.
     """
 
     records: StackTransferRecords
-    places: Places
+    cluster_volumes: ClusterVolumes
     policies: Policies
     volumes: StackVolumes
     jobs: ResticJobs
@@ -54,7 +54,7 @@ class StackPlans:
 
     async def document(self, name: str) -> SpecDocument | None:
         """The stack's stored spec, or None if the stack is unknown or removed."""
-        document = await self.places.catalog.get(Key(Kind.STACK, name))
+        document = await self.cluster_volumes.catalog.get(Key(Kind.STACK, name))
         return document if document and not document.removed else None
 
     async def stack(self, name: str, *, declared: bool = False) -> CoveredStack:
@@ -64,7 +64,9 @@ class StackPlans:
         may wait for their data and not exist yet.
         """
         if (document := await self.document(name)) is None:
-            names = (other.key.name for other in await self.places.catalog.list(Kind.STACK) if not other.removed)
+            names = (
+                other.key.name for other in await self.cluster_volumes.catalog.list(Kind.STACK) if not other.removed
+            )
             raise NotFoundError(f"there is no stack {name}{did_you_mean(name, names) or '. Deploy it first'}")
         if stack := (await self.policies.stacks(declared=declared, only=name)).get(name):
             return stack
@@ -72,18 +74,18 @@ class StackPlans:
 
     async def observe(self, stack: CoveredStack) -> StackObservation:
         """Read the present state of the stack's services, and of the Swarm. Raises RefusedError on a plain Engine."""
-        if self.places.is_plain(stack.cluster):
+        if self.cluster_volumes.is_plain(stack.cluster):
             raise RefusedError(
                 f"stack {stack.name} runs on a plain Engine, and sets need a Swarm. Use `skep volume backup` there"
             )
-        found = {name: await self.places.catalog.get(spec.key) for name, spec in stack.services.items()}
+        found = {name: await self.cluster_volumes.catalog.get(spec.key) for name, spec in stack.services.items()}
         workloads = {name: workload for name, workload in found.items() if workload}
         revision = max((workload.owner.generation for workload in workloads.values() if workload.owner), default=0)
         stopped = {
             name for name, workload in workloads.items() if must_not_run(workload) or not stack.services[name].count
         }
         document = await self.document(stack.name)
-        data = await self.places.read(stack.cluster, [member.volume for member in stack.members])
+        data = await self.cluster_volumes.read(stack.cluster, [member.volume for member in stack.members])
         is_deploying = document is not None and _is_deploying(document, revision)
         return StackObservation(stack, data, revision, is_deploying, stopped)
 
@@ -93,7 +95,7 @@ class StackPlans:
         The job runs on a node of the volumes if one takes jobs, because a folder repository may be only there.
         """
         nodes = (site_of(observed.data, member.volume).node for member in observed.stack.members)
-        node_id = next((node.id for node in nodes if node and not closed_why(node)), "")
+        node_id = next((node.id for node in nodes if node and not why_closed(node)), "")
         return await self.jobs.listing(observed.stack.cluster, node_id, repository, ListSets(observed.stack.name))
 
     # --- Plans
@@ -205,7 +207,7 @@ class StackPlans:
         stack = observed.stack
         free_by_node: dict[str, int | JobFailure] = {}
         refusals: list[str] = []
-        node_id = await self.places.find_node(request.node, stack.cluster) if request.node else ""
+        node_id = await self.cluster_volumes.find_node(request.node, stack.cluster) if request.node else ""
         no_volume = scratch_name(stored.owner, "disk")  # only the free space matters, so measure a name that is unused
         for items in plans.drill_placements(observed, plans.items_to_restore(request, stack, backup), node_id):
             unmeasured = sorted({item.target_id for item in items}.difference(free_by_node))

@@ -39,7 +39,7 @@ _OwnerFilter = Callable[[str], bool]
 _NODE_ERRORS = (UnavailableError, NotReadyError, RejectedError)
 
 
-class Scratch:
+class ScratchCleaner:
     """Cleans up after one stack transfer (`remove`), or after all that have ended (`sweep`). Both can be repeated.
 
     UnavailableError and NotReadyError mean that the cluster cannot be seen now, and that the caller should try again.

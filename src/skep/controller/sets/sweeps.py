@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.late_calls import LATE_S
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.sets.plans import StackPlans
-from skep.controller.sets.scratch import Scratch
+from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.scratch import ScratchCleaner
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.ports import Clock
 
@@ -28,15 +28,17 @@ class _Sweep:
     late_until_s: float = 0.0
 
 
-class Sweeps:
+class ScratchSweeper:
     """Sweeps each Swarm that has sets when this server begins to lead, and after each stack transfer.
 
     A cluster's task ends once it has been seen clean at a time when no late request can arrive any more.
     """
 
-    def __init__(self, planner: StackPlans, scratch: Scratch, clock: Clock, supervisor: Supervisor) -> None:
+    def __init__(
+        self, planner: StackTransferPlanner, scratch: ScratchCleaner, clock: Clock, supervisor: Supervisor
+    ) -> None:
         self._records = planner.records
-        self._places = planner.places
+        self._cluster_volumes = planner.cluster_volumes
         self._policies = planner.policies
         self._scratch = scratch
         self._clock = clock
@@ -64,7 +66,9 @@ class Sweeps:
 
     async def _step(self, sweep: _Sweep) -> float | None:
         """Sweep once. Returns the pause before the next sweep, or None if no other is needed."""
-        if sweep.cluster not in await self._places.clusters.names() or self._places.is_plain(sweep.cluster):
+        if sweep.cluster not in await self._cluster_volumes.clusters.names() or self._cluster_volumes.is_plain(
+            sweep.cluster
+        ):
             return None
         began_s = self._clock.monotonic_s()
         is_clean = False

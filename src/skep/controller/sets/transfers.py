@@ -11,7 +11,7 @@ from dataclasses import replace
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.stack_history import current_deploy
-from skep.controller.sets.plans import Planned, StackPlans
+from skep.controller.sets.plans import Planned, StackTransferPlanner
 from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
@@ -46,13 +46,13 @@ from skep.store.documents import SpecDocument
 class StackTransfers:
     """Plans, starts, cancels and lists the transfers of stacks. A stack has one active transfer at a time."""
 
-    def __init__(self, planner: StackPlans, event_log: EventLog, clock: Clock) -> None:
+    def __init__(self, planner: StackTransferPlanner, event_log: EventLog, clock: Clock) -> None:
         self._planner = planner
         self._event_log = event_log
         self._clock = clock
         self.records = planner.records
         self._volume_transfers = planner.volumes
-        self._observations = planner.places.observations
+        self._observations = planner.cluster_volumes.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
 
@@ -242,7 +242,7 @@ class StackTransfers:
 
     async def _current_record(self, stack: str) -> StackTransferRecord:
         """The stack's transfers. Only the leader keeps them in memory, so any other server reads the store first."""
-        if self._observations.is_standing_by:
+        if self._observations.is_follower:
             await self.records.load()
         return self.records.of(stack)
 

@@ -54,7 +54,7 @@ def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class CheckedStack:
     """A stack that has passed the checks and may be deployed.
 
     mark: the keyed hash of its files in the commit.
@@ -69,7 +69,7 @@ class Checked:
     unsaved: Sequence[tuple[UnsavedFiles, WorkloadSpec]]
 
 
-def _refuse_losses(stacks: Sequence[Checked], plans: Sequence[PlanView]) -> None:
+def _refuse_losses(stacks: Sequence[CheckedStack], plans: Sequence[PlanView]) -> None:
     """Raise InvalidError if the plans would replace or remove containers that have unsaved files."""
     services = {service.name: service for plan in plans if plan.stack for service in plan.stack.services}
     way = "Only a deploy by hand does that; run `skep source sync` after it"
@@ -96,7 +96,7 @@ class StackChanges:
 
     # --- Deploys
 
-    async def check(self, stacks: Sequence[CommitStack]) -> list[Checked]:
+    async def check(self, stacks: Sequence[CommitStack]) -> list[CheckedStack]:
         """Check the stacks of one request."""
         specs = [stack.spec for stack in stacks]
         opened = self.repositories.access.known
@@ -111,7 +111,7 @@ class StackChanges:
             _refuse_losses(checked, await self.plan(checked))
         return checked
 
-    async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> Checked:
+    async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> CheckedStack:
         """Check one stack's images, and prune its orphaned services only if that loses nothing."""
         survey = await self._survey(stack.spec, request)
         if missing := await self.requests.missing_images(survey):
@@ -120,14 +120,14 @@ class StackChanges:
         losses = await self._losses(survey, orphans) if orphans else []
         spec = replace(stack.spec, rollback_on_failure=True, prune=bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
-        return Checked(
+        return CheckedStack(
             spec.name, stack.mark, SourceFile(stack.file, request_text(spec)), notes, await self._unsaved(survey)
         )
 
-    async def plan(self, stacks: Sequence[Checked]) -> tuple[PlanView, ...]:
+    async def plan(self, stacks: Sequence[CheckedStack]) -> tuple[PlanView, ...]:
         return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
 
-    async def deploy(self, stacks: Sequence[Checked], by: Caller, generations: Mapping[str, int]) -> list[str]:
+    async def deploy(self, stacks: Sequence[CheckedStack], by: Caller, generations: Mapping[str, int]) -> list[str]:
         """Apply the stacks, and return the notes about data. A change by hand since `generations` wins."""
         options = ApplyOptions(
             marks={stack.name: stack.mark for stack in stacks},

@@ -8,7 +8,7 @@ from itertools import pairwise
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import StackSurvey
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
 from skep.model.json import JsonObject, list_at, object_at, value_at
@@ -43,7 +43,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
         yield from _port_swap_faults(survey)
         yield from _swarm_service_faults(survey)
         yield from _swarm_object_faults(survey)
-    elif survey.cluster.kind in CONTAINERS:
+    elif survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
 
 

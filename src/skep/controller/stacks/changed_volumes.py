@@ -9,7 +9,7 @@ from skep.model.spec import Pairs
 from skep.model.stack import StackContents
 from skep.model.state import Revision
 from skep.model.views import ObjectPlanView
-from skep.planner.volumes.settings import Settings, declared_volumes, volume_change
+from skep.planner.volumes.settings import VolumeSettings, declared_volumes, volume_change
 from skep.ports import ObjectDriver, Secrets
 from skep.store.documents import readable
 
@@ -25,7 +25,7 @@ class ChangedVolumes:
     originals: Pairs = ()
 
 
-def earlier_settings(history: Sequence[Revision], running: Iterable[Service]) -> dict[str, Settings]:
+def earlier_settings(history: Sequence[Revision], running: Iterable[Service]) -> dict[str, VolumeSettings]:
     """The settings that volumes had before a deploy: in the running services, and since the last successful deploy."""
     found = declared_volumes(service.spec for service in running)
     for revision in readable(tuple(history)):
@@ -36,20 +36,24 @@ def earlier_settings(history: Sequence[Revision], running: Iterable[Service]) ->
 
 
 async def changed_volumes(
-    driver: ObjectDriver, secrets: Secrets, contents: StackContents, earlier: dict[str, Settings], originals: Pairs
+    driver: ObjectDriver,
+    secrets: Secrets,
+    contents: StackContents,
+    earlier: dict[str, VolumeSettings],
+    originals: Pairs,
 ) -> ChangedVolumes:
     """Compare the volumes in a stack's `contents` with those on the nodes.
 
     All nodes are asked only if a volume's settings have changed. A stack of ordinary volumes causes no call.
     """
 
-    def digest(settings: Settings) -> str:
+    def digest(settings: VolumeSettings) -> str:
         return secrets.keyed_hash(repr((settings.driver, settings.options)))
 
     wanted = declared_volumes(service.body for service in contents.services)
     first = {name: digest(one) for name, one in earlier.items() if one != wanted.get(name, one)} | dict(originals)
     suspects = {name: first[name] for name in wanted.keys() & first.keys() if first[name] != digest(wanted[name])}
-    names = sorted(name for name, one in wanted.items() if name in suspects or one != Settings())
+    names = sorted(name for name, one in wanted.items() if name in suspects or one != VolumeSettings())
     if not names:
         return ChangedVolumes()
     by_node, is_complete = await driver.volumes(all_nodes=bool(suspects))

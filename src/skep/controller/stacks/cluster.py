@@ -15,7 +15,7 @@ from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_setti
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
 from skep.controller.stacks.resync import ClusterListing
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, has_newer_service, surviving
 from skep.model.engine import Service
@@ -128,7 +128,7 @@ class StackClusters:
 
     async def _services(self, cluster: str, filters: dict[str, list[str]]) -> list[Service]:
         """List a Swarm's services. Other kinds of clusters have none."""
-        if self._static.has(cluster) and (await self._static.snapshot(cluster)).kind in CONTAINERS:
+        if self._static.has(cluster) and (await self._static.snapshot(cluster)).kind in CONTAINER_CLUSTERS:
             return []
         try:
             manager = await self._clusters.manager(cluster)
@@ -193,7 +193,7 @@ async def remove_all_objects(store: Store, static: StaticClusters, engines: Engi
     removed = []
     for document in await SpecCatalog(store, history=0).list(Kind.STACK):
         stack = document.key.name
-        cluster = (await records.glance(document.key)).made_in
+        cluster = (await records.peek(document.key)).made_in
         if static.has(cluster):
             driver = await drivers.of(cluster, stack)
             inventory = await take_inventory(driver, stack)

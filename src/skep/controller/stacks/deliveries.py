@@ -7,7 +7,7 @@ import hashlib
 import json
 from dataclasses import dataclass, replace
 
-from skep.controller.backups.restored_keeps import RestoredKeeps
+from skep.controller.backups.retention_holds import RetentionHolds
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
@@ -16,11 +16,11 @@ from skep.controller.repository.stack_workloads import workload_key
 from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
-from skep.model.text_cache import while_kept
+from skep.model.text_cache import cache_while_kept
 from skep.store.documents import SpecDocument
 
 
-@while_kept
+@cache_while_kept
 def contents_hash(text: bytes) -> str:
     """Return a hash that identifies a stored stack, apart from the options of its deploy."""
     stack = json.loads(text)
@@ -39,7 +39,7 @@ class Deliveries:
 
     catalog: SpecCatalog
     observations: Observations
-    restored_keeps: RestoredKeeps
+    restored_keeps: RetentionHolds
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""

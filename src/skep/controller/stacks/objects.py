@@ -49,7 +49,7 @@ from skep.planner.stacks.objects import (
     owned,
     stored_versions,
 )
-from skep.planner.volumes.settings import Settings
+from skep.planner.volumes.settings import VolumeSettings
 from skep.ports import ObjectDriver, Secrets
 from skep.specs.hidden_values import HiddenValues, values_of_object
 from skep.store.documents import readable, spec_of
@@ -219,7 +219,7 @@ class StackObjects:
         return [ObjectProblem(kind, name, f"external {kind} {name} does not exist") for kind, name in missing]
 
     async def changed_volumes(
-        self, spec: StackSpec, driver: ObjectDriver, earlier: dict[str, Settings], originals: Pairs
+        self, spec: StackSpec, driver: ObjectDriver, earlier: dict[str, VolumeSettings], originals: Pairs
     ) -> ChangedVolumes:
         """The volumes that keep other settings than the stack gives them."""
         return await changed_volumes(driver, self._secrets, spec.contents, earlier, originals)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 
-from skep.controller.admission.preview import EffectPredictor, of_found
+from skep.controller.admission.preview import EffectPredictor, effects_on_found
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import fields, is_secret, stopped_by
 from skep.controller.repository.specs import SpecCatalog, next_document
@@ -14,7 +14,7 @@ from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.status.schedule_views import with_next_runs
-from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global, is_job
+from skep.model.engine import WANTED_STATES, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
 from skep.model.service_stop import without_stop
 from skep.model.service_update import with_earlier_login
@@ -205,7 +205,7 @@ class ServicePreview:
         freed = await self.catalog.before(spec.key)
         wanted = next_document(spec.key, to_json(spec), freed, uid="", adopt=False, resolve=False)
         desired, observed, _ = await self.observations.reconciler(Kind.WORKLOAD).preview(wanted, ())
-        return of_found(desired, observed, spec)
+        return effects_on_found(desired, observed, spec)
 
 
 def _change_word(*, is_managed: bool, is_changed: bool) -> str:
@@ -299,7 +299,7 @@ async def _live_tasks(manager: Engine, service: Service) -> list[Task]:
         return []
     if mode_of(service.spec) == "GlobalJob":
         return list({task.node_id: task for task in tasks if task.template == service.template}.values())
-    return [task for task in tasks if task.desired_state in LIVE]
+    return [task for task in tasks if task.desired_state in WANTED_STATES]
 
 
 def _replicas(service: Service, tasks: Sequence[Task]) -> int:

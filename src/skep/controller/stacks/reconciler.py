@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 from skep.controller.admission.preview import change_of
 from skep.controller.loop import rounds
 from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import attribution, is_automatic, paused_by, stopped_by
@@ -27,7 +27,7 @@ from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
-from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
@@ -122,7 +122,7 @@ def _is_untried(workload: SpecDocument, record: Record) -> bool:
     """Whether the workload is stopped, and its newest template has never run."""
     if workload.fault or not stopped_by(workload):
         return False
-    return not record.settled or is_newer(workload, record)
+    return not record.settled or has_unsettled_template(workload, record)
 
 
 class StackReconciler:
@@ -202,7 +202,7 @@ class StackReconciler:
             facts = replace(facts, cluster=ClusterFacts(hold))
         if await self._advance_stops(document, facts):
             return ReconcileResult(0.0)
-        plan = await aside([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
+        plan = await compute_off_loop([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
         if not facts.succeeded and (plan.failure or plan.ready):
             await self._mark_failed_services(document, plan)
         document = await self._note_late_failures(document, check.cluster, plan)
@@ -275,7 +275,7 @@ class StackReconciler:
         """The workloads that this deploy has written, with their records."""
         owned = (await self.owned.of(document.key.name)).values()
         reached = [one for one in owned if one.owner and one.owner.generation == document.generation]
-        return [(one, await self._records.glance(one.key)) for one in reached]
+        return [(one, await self._records.peek(one.key)) for one in reached]
 
     async def _check_rollback(self, document: SpecDocument, check: _ClusterCheck) -> SpecDocument:
         """Make up for the checks of a rollback that is automatic, or was accepted while its cluster was unreachable."""
@@ -332,7 +332,7 @@ class StackReconciler:
         owned = await self.owned.of(document.key.name)
         deploy = current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
-        records = {name: await self._records.glance(one.key) for name, one in owned.items()}
+        records = {name: await self._records.peek(one.key) for name, one in owned.items()}
         has_vanished = any(
             one.vanished == workload.generation for workload, one in await self._written_workloads(document)
         )
@@ -363,7 +363,7 @@ class StackReconciler:
         """The images that the declared services are pinned to now."""
         images = []
         for service in stack_of(document.spec).contents.services:
-            pin = await self._records.glance(workload_key(document.key.name, service.name))
+            pin = await self._records.peek(workload_key(document.key.name, service.name))
             if pin.image:
                 images.append(ServiceImage(service.name, pin.image_spec, pin.image, pin.image_id, pin.platforms))
         return tuple(images)
@@ -546,7 +546,7 @@ class StackReconciler:
             while await self._catalog.get(key) is None and (owned := await self.owned.of(key.name)):
                 workload = next(iter(owned.values()))
                 if await self._catalog.free(workload):
-                    await self._records.let_go(workload.key)
+                    await self._records.erase_freed(workload.key)
                     self._event_log.report(
                         workload.key, "Freed", f"generation {workload.generation}, together with {key}"
                     )
@@ -562,7 +562,7 @@ class StackReconciler:
 
     async def view(self, document: SpecDocument) -> KeyView:
         """The stack's status, from the current views of its workloads."""
-        record = await self._records.glance(document.key)
+        record = await self._records.peek(document.key)
         now = Now(self._clock.monotonic_s(), self._clock.wall_s())
         cluster, facts = await self._last_facts(document, record)
         view = replace(key_view(document, record, None, now, self._errors.get(document.key, "")), cluster=cluster)
@@ -571,7 +571,7 @@ class StackReconciler:
 
     async def redeploy_reasons(self, document: SpecDocument) -> tuple[str, ...]:
         """The reasons why deploying the stored spec again would change something."""
-        cluster, facts = await self._last_facts(document, await self._records.glance(document.key))
+        cluster, facts = await self._last_facts(document, await self._records.peek(document.key))
         with suppress(SkepError):
             unmanaged = await self._clusters.unmanaged(document, cluster) if facts.prune else ()
             facts = replace(facts, cluster=replace(facts.cluster, unmanaged=tuple(one.name for one in unmanaged)))

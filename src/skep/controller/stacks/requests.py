@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
@@ -23,7 +23,7 @@ from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
@@ -222,7 +222,7 @@ class StackRequests:
             mark = options.marks.get(spec.name)
             delivery = None
             if mark:
-                delivery = Delivery(mark, await aside([spec], lambda: contents_hash(to_json(survey.spec))))
+                delivery = Delivery(mark, await compute_off_loop([spec], lambda: contents_hash(to_json(survey.spec))))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 if plan.change == "unchanged":
                     generation = (await self.catalog.require(spec.key)).generation
@@ -272,12 +272,12 @@ class StackRequests:
         if note:
             notes.append(note)
         view = StackPlanView(
-            services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINERS
+            services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINER_CLUSTERS
         )
         view = replace(view, unreachable=bool(survey.unreachable), backs_up=backs_up)
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
-        changed = await aside([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
+        changed = await compute_off_loop([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
         own = tuple(one for one in changed if _OWN_FIELD.match(one.field))
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
 
@@ -417,7 +417,9 @@ def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]
 
 def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
     """Return the plan's notes about the cluster, about Compose projects, and about a pause."""
-    notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
+    notes = (
+        list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINER_CLUSTERS else []
+    )
     notes += compose_projects.notes(survey.new_workloads(), survey.containers)
     if survey.unreachable:
         waits = "the rollback is checked when it responds" if survey.rollback else "the deploy waits for it"

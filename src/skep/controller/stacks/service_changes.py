@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads
@@ -71,11 +71,11 @@ class ServiceChanges:
             services[change.name] = _changed(services[change.name], change)
         resolve = spec.resolve_image if spec.resolve_image == "never" else "changed"
         spec = replace(_with_services(spec, [*services.values()]), prune=False, resolve_image=resolve)
-        return SourceFile("", await aside([document.spec], lambda: request_text(spec))), document.generation
+        return SourceFile("", await compute_off_loop([document.spec], lambda: request_text(spec))), document.generation
 
     async def _current(self, stack: str) -> tuple[SpecDocument, StackSpec]:
         """The stored stack, with the counts of the services that were scaled after its deploy."""
-        document = await self.catalog.sound(Key(Kind.STACK, stack))
+        document = await self.catalog.require_readable(Key(Kind.STACK, stack))
         if document.removed:
             raise RefusedError(f"{document.key} is being deleted")
         spec = stack_of(document.spec)

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
-from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
@@ -161,7 +161,7 @@ class Surveyor:
             if cluster not in await self.clusters.names():
                 raise NotReadyError(f"cluster {cluster} is formed by the groups in these files")
             async with self.objects.driver(cluster, spec.name) as driver:
-                manager = None if snapshot.kind in CONTAINERS else await self.clusters.manager(cluster)
+                manager = None if snapshot.kind in CONTAINER_CLUSTERS else await self.clusters.manager(cluster)
                 services = {service.name: service for service in await manager.services()} if manager else {}
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
@@ -184,5 +184,5 @@ class Surveyor:
             running = {ref for service in survey.services.values() for ref in references(service.spec)}
             inventory = replace(inventory, users={ref: who for ref, who in inventory.users.items() if ref in running})
         spec = await self.objects.with_versions(survey.spec, history, survey.driver, inventory)
-        workloads = await aside([spec], lambda: workloads_of(spec, survey.cluster.name))
+        workloads = await compute_off_loop([spec], lambda: workloads_of(spec, survey.cluster.name))
         return replace(survey, spec=spec, workloads=workloads)

@@ -11,8 +11,8 @@ from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.inventory import Found
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import FAILED, STOPPED, error_of, has_restart_limit
-from skep.controller.workloads.swarm.workload import Workload
-from skep.model.engine import ENDED, EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
+from skep.controller.workloads.swarm.workload import ServiceWorkload
+from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
 from skep.model.images import unaliased
 from skep.model.nodes import address_of, availability_of
@@ -42,7 +42,7 @@ def with_next(view: MemberView, coming: Next, now: Now) -> MemberView:
     return replace(view, next=coming.text, next_in_s=in_s, next_at_s=now.wall_s + in_s, last_error=error)
 
 
-def lasting(seconds: float) -> str:
+def short_duration(seconds: float) -> str:
     """Format a duration: `12 s`, `3 min`, `2 h`."""
     for unit, size in (("h", 3600), ("min", 60)):
         if seconds >= size:
@@ -65,7 +65,7 @@ def with_containers(
     snapshot = actuator.snapshot()
     found = {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
-    forecast = outlook_of(seen, ledger, now, actuator.losses())
+    forecast = forecast_of(seen, ledger, now, actuator.losses())
     rows = _ContainerRows(view.name, seen, forecast, found, hosts_of(snapshot), names_of(snapshot), silent_s, now)
     running = [f for f in actuator.found if f.container.state == "running"]
     there = [rows.row(m) for m in sorted(seen.observed.members, key=_order) if m.id in rows.found]
@@ -78,7 +78,7 @@ def with_containers(
     )
 
 
-def outlook_of(seen: LastReconcile, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Forecast:
+def forecast_of(seen: LastReconcile, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Forecast:
     """Build the forecast from the last reconcile."""
     return Forecast(seen.desired, seen.observed, ledger, seen.plan, seen.at_s, now.monotonic_s, lost_s or {})
 
@@ -185,7 +185,7 @@ class _ContainerRows:
         """Return the container's current error, or else the last exit in its slot."""
         silent_s = self.silent_s.get(member.source)
         if member.life is Life.UNKNOWN and silent_s is not None:
-            return f"its engine has been unreachable for {lasting(silent_s)}"
+            return f"its engine has been unreachable for {short_duration(silent_s)}"
         if member.life is Life.DEAD and not member.completed:
             return member.detail
         return ended.message if ended else ""
@@ -194,7 +194,7 @@ class _ContainerRows:
 def _lost(snapshot: ClusterSnapshot, silent_s: Mapping[str, float]) -> tuple[str, ...]:
     """Describe the lost engines. Their containers have no rows until they return (W35)."""
     return tuple(
-        f"{e.source} is lost: unreachable for {lasting(silent_s.get(e.source, 0.0))}. Its containers are replaced "
+        f"{e.source} is lost: unreachable for {short_duration(silent_s.get(e.source, 0.0))}. Its containers are replaced "
         f"elsewhere, and the surplus is removed when it returns ({e.error})"
         for e in snapshot.engines
         if e.lost
@@ -240,7 +240,7 @@ async def with_tasks(view: KeyView, actuator: ServiceActuator, record: Record, n
     return replace(view, members=tuple(shown), endpoints=_endpoints(actuator.workload, running, nodes))
 
 
-async def _nodes(workload: Workload) -> Mapping[str, Node]:
+async def _nodes(workload: ServiceWorkload) -> Mapping[str, Node]:
     if workload.engine is None:
         return {}
     try:
@@ -262,7 +262,7 @@ class _TaskRows:
     """Builds the rows of a workload on a Swarm. `nodes` are by ID."""
 
     view: KeyView
-    workload: Workload
+    workload: ServiceWorkload
     record: Record
     nodes: Mapping[str, Node]
     now: Now
@@ -273,7 +273,7 @@ class _TaskRows:
         spare = len(places) if self.workload.spec.mode == "global" else self.workload.spec.count - live
         found: list[MemberView] = []
         for _, tasks in sorted(places.items()):
-            shown = [t for t in tasks if t.desired_state in LIVE]
+            shown = [t for t in tasks if t.desired_state in WANTED_STATES]
             if not shown and spare > 0 and self._is_shown(tasks[-1]):
                 shown = [tasks[-1]]
                 spare -= 1
@@ -289,7 +289,7 @@ class _TaskRows:
         spec = self.workload.spec
         node = self.nodes.get(task.node_id)
         counts = spec.restart.once or (has_restart_limit(spec) and (node is None or may_run(spec, node)))
-        return bool(counts) and task.state in ENDED - EXITED_STATES
+        return bool(counts) and task.state in ENDED_STATES - EXITED_STATES
 
     def _row(self, task: Task, others: Sequence[Task]) -> MemberView:
         """Build a task's row. `others` is the replica's task history, five tasks by default.
@@ -349,10 +349,10 @@ class _TaskRows:
 
 
 def _is_live(tasks: Sequence[Task]) -> bool:
-    return any(t.desired_state in LIVE for t in tasks)
+    return any(t.desired_state in WANTED_STATES for t in tasks)
 
 
-def _endpoints(workload: Workload, running: Sequence[Task], nodes: Mapping[str, Node]) -> tuple[str, ...]:
+def _endpoints(workload: ServiceWorkload, running: Sequence[Task], nodes: Mapping[str, Node]) -> tuple[str, ...]:
     """The published ports as `address:port`: those of each running container, and the routing mesh's on a manager."""
     hosts = [f"{address_of(nodes[t.node_id])}:{port}" for t in running if t.node_id in nodes for port, _ in t.ports]
     managers = [address_of(n) for n in nodes.values() if n.role == Role.MANAGER.value]

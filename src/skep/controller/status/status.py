@@ -7,7 +7,7 @@ from typing import Protocol
 
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.wakeups import Wakeups
-from skep.controller.off_loop import aside
+from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import shown_spec
 from skep.controller.repository.specs import SpecCatalog
@@ -23,7 +23,7 @@ from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import ClusterState, Event
 from skep.model.urls import UrlView
-from skep.model.views import ClusterView, KeyView, Listed, RevisionView, UnmanagedStackView
+from skep.model.views import ClusterView, KeyView, ListedViews, RevisionView, UnmanagedStackView
 from skep.ports import Engines, Secrets, Store
 from skep.store.documents import SpecDocument, runs_path
 
@@ -102,7 +102,7 @@ class Status:
 
     async def _catch_up(self) -> None:
         """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
-        if not self._observations.is_standing_by:
+        if not self._observations.is_follower:
             return
         await self._clusters.begin(0)
         versions: set[tuple[str, int]] = set()
@@ -125,7 +125,7 @@ class Status:
 
     # --- Objects
 
-    async def listed(self, kind: Kind | None = None, fresh: bool = False) -> Listed:
+    async def listed(self, kind: Kind | None = None, fresh: bool = False) -> ListedViews:
         """The cached views, sorted by name, also of objects being deleted. `fresh` reconciles stale objects first."""
         await self._catch_up()
         documents = await self._catalog.list(kind)
@@ -140,7 +140,7 @@ class Status:
     async def views_of(self, documents: Sequence[SpecDocument]) -> tuple[KeyView, ...]:
         return _with_ages(await self._listed(documents))
 
-    async def _listed(self, documents: Sequence[SpecDocument]) -> Listed:
+    async def _listed(self, documents: Sequence[SpecDocument]) -> ListedViews:
         listed = await self.cache.listed(documents, self._clock.monotonic_s())
         losses = self._observations.recent_losses() if documents else {}
         return replace(listed, views=[after_losses(view, losses) for view in listed.views]) if losses else listed
@@ -168,14 +168,14 @@ class Status:
         hide = self._hide(hidden)
         values = self._catalog.hidden_values(key)
         texts = [revision.spec for revision in document.history]
-        return await aside(texts, lambda: history_view(document, record, hide, values))
+        return await compute_off_loop(texts, lambda: history_view(document, record, hide, values))
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         """The stored spec, as canonical JSON."""
-        spec = (await self._catalog.sound(key)).spec
+        spec = (await self._catalog.require_readable(key)).spec
         hide = self._hide(hidden)
         values = self._catalog.hidden_values(key)
-        return await aside([spec], lambda: shown_spec(spec, hide, values))
+        return await compute_off_loop([spec], lambda: shown_spec(spec, hide, values))
 
     def _hide(self, hidden: bool) -> Callable[[str], str] | None:
         return self._secrets.keyed_hash if hidden else None
@@ -191,7 +191,7 @@ class Status:
         return found
 
     async def _events_since(self, since: int, key: str) -> tuple[Event, ...]:
-        if self._observations.is_standing_by:
+        if self._observations.is_follower:
             await self._event_log.load()
         return self._event_log.since(since, key)
 
@@ -247,6 +247,6 @@ class Status:
         return await formed_view(state, self._engines)
 
 
-def _with_ages(listed: Listed) -> tuple[KeyView, ...]:
+def _with_ages(listed: ListedViews) -> tuple[KeyView, ...]:
     aged = zip(listed.views, listed.ages_s, strict=True)
     return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)

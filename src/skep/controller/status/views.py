@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import must_not_run, paused_by, stopped_by
 from skep.controller.status.builds import running_builds
-from skep.controller.status.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
+from skep.controller.status.replica_views import Now, forecast_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
@@ -16,7 +16,7 @@ from skep.model.phrases import LEADER
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
-from skep.model.views import ClusterView, EngineView, KeyView, Listed, MemberView
+from skep.model.views import ClusterView, EngineView, KeyView, ListedViews, MemberView
 from skep.planner.explain.conditions import is_converged, unproven_s
 from skep.planner.explain.forecast import Forecast, MissingMember
 from skep.planner.explain.messages import explain_entry, explain_note
@@ -206,7 +206,7 @@ async def described(view: KeyView, seen: LastReconcile | None, record: Record, n
 
 def _with_machines(view: KeyView, seen: LastReconcile, record: Record, now: Now) -> KeyView:
     """Add each machine's next step, and a row for each missing machine."""
-    forecast = outlook_of(seen, record.ledger, now)
+    forecast = forecast_of(seen, record.ledger, now)
     rows = zip(view.members, seen.observed.members, strict=True)
     there = [_with_outlook(row, member, forecast, record, now) for row, member in rows]
     return replace(view, members=(*there, *(_opening_view(view, opening, now) for opening in forecast.openings)))
@@ -319,7 +319,7 @@ class ViewCache:
         if entry := self._entries.pop(key, None):
             del self._by_document[id(entry.document)]
 
-    async def listed(self, documents: Sequence[SpecDocument], now_s: float) -> Listed:
+    async def listed(self, documents: Sequence[SpecDocument], now_s: float) -> ListedViews:
         """Return the documents' views, in order."""
         known = self._by_document
         entries = [known.get(id(document)) or self._entry(document) for document in documents]
@@ -330,7 +330,7 @@ class ViewCache:
                 made += 1
                 if made % MADE_AT_ONCE == 0:
                     await asyncio.sleep(0)
-        return Listed(
+        return ListedViews(
             [entry.view for entry in entries if entry.view],
             [-1.0 if entry.at_s is None else now_s - entry.at_s for entry in entries if entry.view],
         )

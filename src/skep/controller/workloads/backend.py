@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
-from skep.controller.loop.backend import NowhereActuator, Resolved
+from skep.controller.loop.backend import Resolved, UnavailableActuator
 from skep.controller.repository.image_digests import pin_restored
 from skep.controller.repository.revisions import must_not_run, revision_at
 from skep.controller.workloads.containers.backend import ContainerBackend
@@ -19,7 +19,7 @@ from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.volumes.checks import awaited_writer
 from skep.store.documents import SpecDocument, spec_of
 
-CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
+CONTAINER_CLUSTERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
 """Cluster kinds on which skep manages containers directly."""
 
 
@@ -49,7 +49,7 @@ class WorkloadBackend:
         if record.unresolved and record.observed_generation != document.generation:
             record = replace(record, unresolved=None)
         resolved = await self._on_own_cluster(document, pin_restored(document, record), world)
-        if must_not_run(document) and not isinstance(resolved.actuator, NowhereActuator):
+        if must_not_run(document) and not isinstance(resolved.actuator, UnavailableActuator):
             return replace(resolved, desired=_stopped(resolved.desired), poll_s=None, refusal="")
         if not resolved.desired.hold and (hold := self._awaited_writer(document, record, resolved.cluster, world)):
             resolved = replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=LEFT_POLL_S)
@@ -93,7 +93,7 @@ class WorkloadBackend:
             return resolved
         why = _waiting_for_predecessor(document, record, seen)
         unknown = Observed(silent=frozenset({EVERYTHING}), why=why, elsewhere=seen.elsewhere)
-        return replace(resolved, actuator=NowhereActuator(unknown))
+        return replace(resolved, actuator=UnavailableActuator(unknown))
 
     async def _on_own_cluster(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         """Resolve the workload on the cluster that has its members. A spec that names another one is refused."""
@@ -103,7 +103,7 @@ class WorkloadBackend:
             return _nowhere(document, record, cluster, _move_refusal(record, wanted))
         if self._static.has(cluster):
             return await self._on_static(document, record, world, await self._static.snapshot(cluster))
-        if record.made_on in CONTAINERS or (record.made_static and cluster not in self._topology.names(world)):
+        if record.made_on in CONTAINER_CLUSTERS or (record.made_static and cluster not in self._topology.names(world)):
             return _nowhere(document, record, cluster, _left_the_settings(document, record, cluster), may_be_left=True)
         return await self._services_of(document, record, world, cluster)
 
@@ -113,7 +113,7 @@ class WorkloadBackend:
         """Resolve the workload on a cluster from the settings, whose kind may be unknown or may have changed."""
         kind = ClusterKind(record.made_on) if record.made_on else snapshot.kind
         refusal = endpoint_refusal(snapshot.kind, snapshot.name, snapshot.engines) or _kind_change(kind, snapshot)
-        if kind in CONTAINERS:
+        if kind in CONTAINER_CLUSTERS:
             resolved = await self._containers.resolve(document, record, snapshot, refusal)
             return resolved if resolved.refusal else _made_on(resolved, document, kind, static=True)
         if kind is ClusterKind.SWARM and snapshot.kind in (ClusterKind.SWARM, ClusterKind.UNKNOWN):
@@ -194,7 +194,7 @@ def _kind_change(kind: ClusterKind, snapshot: ClusterSnapshot) -> str:
 
 def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> str:
     """Explain that the workload's cluster was removed from the settings."""
-    what = "its containers are" if record.made_on in CONTAINERS else "its service is"
+    what = "its containers are" if record.made_on in CONTAINER_CLUSTERS else "its service is"
     return (
         f"{what} on cluster {cluster}, which is no longer in the settings. Add the cluster again, or stop managing the "
         f"workload with `{_free_command(document)}`"
@@ -227,7 +227,7 @@ def _no_response_text(snapshot: ClusterSnapshot) -> str:
 
 def _is_swarm_dissolved(snapshot: ClusterSnapshot) -> bool:
     """Whether all former managers are now plain Engines, so that the Swarm's services are gone."""
-    return snapshot.kind in CONTAINERS and all(e.answers for e in snapshot.engines)
+    return snapshot.kind in CONTAINER_CLUSTERS and all(e.answers for e in snapshot.engines)
 
 
 def _nowhere(
@@ -247,4 +247,4 @@ def _nowhere(
         removed=document.removed,
         hold=refusal,
     )
-    return Resolved(desired, record, NowhereActuator(left), cluster, refusal=refusal)
+    return Resolved(desired, record, UnavailableActuator(left), cluster, refusal=refusal)

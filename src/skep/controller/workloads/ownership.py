@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError
 from skep.model.json import JsonObject
-from skep.model.service_drain import is_updating, nodes_left, returned
+from skep.model.service_drain import excluded_nodes, is_updating, with_nodes_allowed
 from skep.planner.render.service_spec import (
     CONTROLLER_LABEL,
     FINGERPRINT_LABEL,
@@ -34,20 +34,20 @@ ROUND_S = 5.0
 ROUNDS = 2
 
 
-Lives = Callable[[], Awaitable[Collection[str]]]
+OwnUids = Callable[[], Awaitable[Collection[str]]]
 """Returns the UIDs that this skep manages."""
 
 
 _KEPT = re.compile(r"(.*)\.of-(\w+)", re.DOTALL)
 
 
-def kept_name(container: str, uid: str) -> str:
+def adopted_name(container: str, uid: str) -> str:
     """Return the name that marks an adopted container as owned by `uid`. Container labels are immutable."""
     kept = _KEPT.fullmatch(container)
     return f"{kept[1] if kept else container}.of-{uid}"
 
 
-def keeper_of(container: str) -> str:
+def owner_from_name(container: str) -> str:
     """Return the owner's UID from an adopted container's name, or "" if its labels still apply."""
     kept = _KEPT.fullmatch(container)
     return kept[2] if kept else ""
@@ -74,7 +74,7 @@ class OwnerProbe:
 class OwnerProbes:
     """Sends ownership probes, and answers those of other controllers."""
 
-    def __init__(self, clock: Clock, controller: str, lives: Lives) -> None:
+    def __init__(self, clock: Clock, controller: str, lives: OwnUids) -> None:
         self._clock = clock
         self._controller = controller
         self._lives = lives
@@ -166,7 +166,7 @@ def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, f
     if is_updating(service):
         raise NotReadyError(f"service {service.name} will be adopted when its update has finished")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))
-    live = returned(service.spec, nodes_left(service.spec))
+    live = with_nodes_allowed(service.spec, excluded_nodes(service.spec))
     is_current = not changes(rendered[written], live)
     marks = {UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint if is_current else ""}
     return {**service.spec, "Labels": {**service.labels, **marks}}

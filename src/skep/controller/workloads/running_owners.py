@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 
 from skep.controller.clusters.static import kind_of
-from skep.controller.workloads.ownership import OwnerProbe, OwnerProbes, keeper_of
+from skep.controller.workloads.ownership import OwnerProbe, OwnerProbes, owner_from_name
 from skep.model.engine import ClusterKind
 from skep.model.errors import RefusedError
 from skep.model.runs import RUN_LABEL
@@ -44,7 +44,9 @@ async def _workloads(engine: Engine, kind: ClusterKind, controller: str) -> dict
     if kind is ClusterKind.CLASSIC:
         return {}
     containers = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
-    found = {keeper_of(one.name) or one.labels.get(UID_LABEL, ""): one.labels[WORKLOAD_LABEL] for one in containers}
+    found = {
+        owner_from_name(one.name) or one.labels.get(UID_LABEL, ""): one.labels[WORKLOAD_LABEL] for one in containers
+    }
     if kind is ClusterKind.SWARM:
         listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
         services = (one for one in listed if RUN_LABEL not in one.labels)

@@ -15,7 +15,7 @@ import click
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
 from skep.model.durations import GO_UNITS_S, parse_duration
 from skep.model.engine import TlsFiles
-from skep.model.errors import RefusedError, SkepError, leaves
+from skep.model.errors import RefusedError, SkepError, leaf_errors
 from skep.system.folders import home_folder, plugins_folder
 from skep.system.logs import configure, log
 
@@ -135,7 +135,7 @@ def run(name: str, level: int, serve: Serve) -> None:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
         log.debug("ended", exc_info=error)
-        for text in map(_text, leaves(error)):
+        for text in map(_text, leaf_errors(error)):
             click.echo(f"{Path(sys.argv[0]).name}: {text}", err=True)
         raise SystemExit(1) from None
 

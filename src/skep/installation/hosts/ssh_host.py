@@ -25,7 +25,7 @@ from skep.system.files import write_atomically
 from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, as_root
 from skep.system.unit_file import UNIT
 
-LOOK_S = 300.0
+EXAMINE_S = 300.0
 """The timeout of a script that examines. It is above the sum of the timeouts within that script."""
 CHANGE_S = 1800.0
 """The timeout of a script that changes: ten minutes for apt's lock, then Python over a slow line."""
@@ -72,7 +72,9 @@ class SshHost:
     async def _log_in(self) -> facts.Facts:
         """The facts about the login, which are read once. Raises RejectedError if it cannot become root."""
         if self._user_facts is None:
-            done = await self._passphrases.retry(lambda: self._ssh.run(self._target, scripts.AS_USER, timeout_s=LOOK_S))
+            done = await self._passphrases.retry(
+                lambda: self._ssh.run(self._target, scripts.AS_USER, timeout_s=EXAMINE_S)
+            )
             reported = facts.plain_facts(done.stdout)
             if done.code or not reported["user"]:
                 raise self._error("run a shell script", done.code, done.stdout + done.stderr)
@@ -81,7 +83,7 @@ class SshHost:
             self._user_facts = reported
         return self._user_facts
 
-    async def _run(self, what: str, body: str, timeout_s: float = LOOK_S, /, **variables: object) -> str:
+    async def _run(self, what: str, body: str, timeout_s: float = EXAMINE_S, /, **variables: object) -> str:
         """Run a script as root, and return its output. `what` completes "cannot …" in an error."""
         user = (await self._log_in())["user"]
         text = scripts.script(body, user=user, address=self.address, token=self._token, **variables)

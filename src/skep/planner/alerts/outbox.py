@@ -18,7 +18,7 @@ from skep.model.alerts import (
     ReceiverAnswer,
     ReceiverKind,
     Topic,
-    Watched,
+    TrackedProblem,
 )
 from skep.model.errors import shortened
 from skep.model.overview import Attention, ProblemView
@@ -80,7 +80,7 @@ def _alert(problem: ProblemView) -> Alert:
     )
 
 
-def _is_resolved(watched: Watched) -> bool:
+def _is_resolved(watched: TrackedProblem) -> bool:
     return watched.alert.state is AlertState.RESOLVED
 
 
@@ -97,11 +97,13 @@ def watch(outbox: Outbox, receiver: Receiver, findings: Findings) -> Outbox:
     room = KEPT_MAX - len(watched)
     new = [problem for id, problem in needing.items() if id not in known][: room + len(resolved)]
     displaced = resolved[: max(0, len(new) - room)]
-    watched = [entry for entry in watched if entry not in displaced] + [Watched(_alert(p), findings.now_s) for p in new]
+    watched = [entry for entry in watched if entry not in displaced] + [
+        TrackedProblem(_alert(p), findings.now_s) for p in new
+    ]
     return replace(outbox, watched=tuple(watched), dropped=outbox.dropped + len(displaced))
 
 
-def _followed(watched: Watched, wait_s: float, findings: Findings) -> Watched | None:
+def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> TrackedProblem | None:
     """A watched problem after these findings; None forgets one that did not last.
 
     A gap shorter than the wait is no end, so flapping is one problem.
@@ -188,7 +190,7 @@ def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, Pro
         if problem := needing.get(entry.alert.id):
             state = AlertState.OPEN if entry.told == problem.reason else AlertState.NEW
             alerts.append(replace(_alert(problem), state=state))
-            watched.append(Watched(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
+            watched.append(TrackedProblem(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
         elif not _is_resolved(entry):
             watched.append(entry)
         elif Topic.RESOLVED in receiver.on or not entry.told:

@@ -16,9 +16,9 @@ is whole. A *set* is one backup of a whole stack.
 Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, and `observation.py` its inputs.
 
 - `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
-- `orders.py` names the jobs of a step, `turns.py` orders a stack's stop, and `reports.py` has the sentences.
+- `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has the sentences.
 - `records.py` keeps each volume's stored document, and `marks.py` corrects it if the store has gone back in time.
 - `restic_requests.py`, `restic_output.py` and `restic_tags.py` alone know restic's commands, output and tags.
 - `members.py`, `policy_checks.py` and `rollbacks.py` deal with backup policies.
-- `upkeep.py`, `findings.py` and `new_secrets.py` look after repositories. `problems.py` reports what is wrong.
+- `upkeep.py`, `repository_health.py` and `new_secrets.py` look after repositories. `problems.py` reports what is wrong.
 """

@@ -1,6 +1,6 @@
 """A transfer's observation of its cluster: the nodes, the pins, and the users of its volumes.
 
-`controller/backups/places.py` observes them, and `steps.py` decides from them.
+`controller/backups/cluster_volumes.py` observes them, and `steps.py` decides from them.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -11,7 +11,7 @@ from skep.planner.explain.object_problems import listing
 
 
 @dataclass(frozen=True, slots=True)
-class User:
+class VolumeUser:
     """A service, run or container that mounts a volume of the transfer. A backup minds only those that write.
 
     is_managed: skep can stop it, or wait for its end.
@@ -49,30 +49,30 @@ class User:
 class TransferObservation:
     """The cluster as it concerns one transfer.
 
-    `marks`: the IDs of the tasks or containers that the users have had on the transfer's nodes, also of ended ones.
+    task_ids: the IDs of the tasks or containers that the users have had on the transfer's nodes, also of ended ones.
     nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
     pins: by volume, the ID of the node that its pin names.
     labels: the same, only for the volumes whose node has the pin's label.
     strays: by volume, another node on which a service has run without the data.
-    `loose`: the services that lack the pin's constraint, so that Swarm may start them on any node.
+    unconstrained: the services that lack the pin's constraint, so that Swarm may start them on any node.
     placement_fault: why the services could no longer follow their volumes to the target.
     dependants: the workloads that a stack's transfer stops because of `depends_on`. They are among the users.
     targets_lack_volumes: the targets' engines say that they have none of the volumes.
     """
 
-    users: Sequence[User] = ()
-    marks: Collection[str] = ()
+    users: Sequence[VolumeUser] = ()
+    task_ids: Collection[str] = ()
     nodes: Mapping[str, str] = field(default_factory=dict)
     pins: Mapping[str, str] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)
     strays: Mapping[str, str] = field(default_factory=dict)
-    loose: Sequence[str] = ()
+    unconstrained: Sequence[str] = ()
     placement_fault: str = ""
     dependants: tuple[Dependant, ...] = ()
     targets_lack_volumes: bool = False
 
 
-def names_of(users: Iterable[User]) -> str:
+def names_of(users: Iterable[VolumeUser]) -> str:
     """The users' names for a message, or "" if there are none."""
     return listing(sorted(user.name for user in users))
 

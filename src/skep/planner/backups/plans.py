@@ -61,7 +61,7 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import VolumeSurvey
-from skep.planner.volumes.pins import unmet
+from skep.planner.volumes.pins import unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
 
 BACKUP = TransferKind.BACKUP
@@ -73,7 +73,7 @@ ADD_NODE = "Add --node with the node that shall get the data"
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class TransferRoute:
     """The volumes of a request with their present nodes, and the node that gets them. A backup has no target.
 
     refusals: the reasons against this route. They are reported together with all others.
@@ -116,14 +116,14 @@ def repositories_with(
 # --- Routes on a Swarm
 
 
-def closed_why(node: Node) -> str:
+def why_closed(node: Node) -> str:
     """Why the node takes no job, or ""."""
     if node.state == "down":
         return "is down"
     return {"drain": "is drained", "pause": "is paused"}.get(node.availability, "")
 
 
-def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node | None) -> Route:
+def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node | None) -> TransferRoute:
     """Find the volumes and nodes of a request in a Swarm. `named` is the node of the request, if it has one."""
     volume = request.as_name or request.volume
     site = survey.site(volume)
@@ -131,7 +131,7 @@ def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node |
         advice = did_you_mean(volume, survey.sites) or ": see `skep volume ls`"
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
     if request.kind is BACKUP:
-        return Route((item_with_home(survey, volume),), refusals=tuple(source_refusals(survey, volume)))
+        return TransferRoute((item_with_home(survey, volume),), refusals=tuple(source_refusals(survey, volume)))
     if request.kind is RESTORE and (why := why_unpinnable(survey.specs, volume)):
         raise RefusedError(f"skep cannot restore into volume {volume}: {why}")
     if request.as_name and site.services:
@@ -139,19 +139,19 @@ def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node |
     target = named or _default_target(request, survey)
     is_in_place = site.pin is None or site.pin.node_id == target.id
     # If the services change their node, all of their volumes must follow.
-    volumes = [volume] if request.kind is RESTORE and is_in_place else changes.together(survey, volume)
+    volumes = [volume] if request.kind is RESTORE and is_in_place else changes.volumes_sharing_node(survey, volume)
     if request.kind is MOVE:
         refusals = [why for name in volumes for why in source_refusals(survey, name)]
         refusals += _move_refusals(survey, volumes, target)
     else:
         refusals = [why for name in volumes if (why := why_no_single_copy(survey, name))]
     has_services_there = site.node is not None and is_in_place
-    if why := closed_why(target):
+    if why := why_closed(target):
         refusals.append(f"node {target.name} {why}")
     elif not has_services_there:
         refusals += placement_faults(survey, volumes, target)
     items = tuple(item_with_home(survey, name) for name in volumes)
-    return Route(items, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
+    return TransferRoute(items, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
 
 
 def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
@@ -202,7 +202,7 @@ def source_refusals(survey: VolumeSurvey, volume: str, stack: str = "") -> Itera
         yield f"the node of volume {volume} has left the Swarm. Restore it with `{command}`"
     elif site.node is None:
         yield f"the node of volume {volume} is unknown. Name it with `skep volume pin {volume} NODE`"
-    elif why := closed_why(site.node):
+    elif why := why_closed(site.node):
         way = "" if site.node.state == "down" else f", and takes no job. Run `skep activate {site.node.name}` first"
         yield f"volume {volume} is on node {site.node.name}, which {why}{way}"
 
@@ -264,7 +264,7 @@ def late_placement_fault(transfer: Transfer, data: SwarmData, specs: Sequence[Wo
             return f"volume {volume} can no longer be pinned: {why}"
     moving = (spec for spec in specs if spec.mode == "replicated" and {*kept_volumes(spec)} & {*transfer.volumes})
     for spec in moving:
-        if target and (constraints := unmet(spec, target)):
+        if target and (constraints := unmet_constraints(spec, target)):
             return f"node {transfer.target} no longer meets {', '.join(constraints)} of {spec.name}"
         other_pins = (site_of(data, volume).pin for volume in kept_volumes(spec) if volume not in transfer.volumes)
         for pin in other_pins:
@@ -288,12 +288,12 @@ def _default_target(request: TransferRequest, survey: VolumeSurvey) -> Node:
         return own
     if site.pin and site.pin.strayed_to and not request.as_name:
         raise RefusedError(changes.two_copies(site))
-    if site.node and (why := closed_why(site.node)):  # it may return with newer data, so the user must decide
+    if site.node and (why := why_closed(site.node)):  # it may return with newer data, so the user must decide
         raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {ADD_NODE}")
-    volumes = changes.together(survey, volume)
+    volumes = changes.volumes_sharing_node(survey, volume)
     if beside := next((node for name in volumes if (node := survey.site(name).node)), None):
         return beside
-    fitting = [node for node in data.nodes if not closed_why(node) and not placement_faults(survey, volumes, node)]
+    fitting = [node for node in data.nodes if not why_closed(node) and not placement_faults(survey, volumes, node)]
     if not fitting:
         raise RefusedError(f"no node can run {listing(list(site.services)) or 'a job'}. Add a node first")
     if len(fitting) > 1 and not site.services:
@@ -316,7 +316,7 @@ class EngineVolumes:
 
 def route_on_engines(
     request: TransferRequest, engines: Sequence[EngineVolumes], specs: Sequence[WorkloadSpec]
-) -> Route:
+) -> TransferRoute:
     """Find the engine of a request among plain Engines.
 
     Nothing pins a volume there, so a restore goes to the engine that has the volume, if any does.
@@ -332,8 +332,8 @@ def route_on_engines(
         raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
     item = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
     if request.kind is RESTORE:
-        return Route((item,), engine.source, engine.name, on_swarm=False)
-    return Route((item,), on_swarm=False)
+        return TransferRoute((item,), engine.source, engine.name, on_swarm=False)
+    return TransferRoute((item,), on_swarm=False)
 
 
 def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> EngineVolumes:
@@ -386,7 +386,7 @@ def bare_transfer(request: TransferRequest, cluster: str, repository: str, now_s
 def new_transfer(
     bare: Transfer,
     request: TransferRequest,
-    route: Route,
+    route: TransferRoute,
     policy: BackupPolicy | None,
     records: Mapping[str, TransferRecord],
 ) -> StoredTransfer:
@@ -681,7 +681,7 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
 
 def with_constraints_first(stored: StoredTransfer, observed: TransferObservation) -> StoredTransfer:
     """Begin a move by pinning the services to the source, if Swarm could else start one on the unfinished copy."""
-    if stored.transfer.kind is MOVE and observed.loose:
+    if stored.transfer.kind is MOVE and observed.unconstrained:
         return replace(stored, steps=(TransferStep.CONSTRAIN, *stored.steps))
     return stored
 

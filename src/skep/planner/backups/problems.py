@@ -11,7 +11,7 @@ from skep.model.restic import Cause, JobFailure, Outcome
 from skep.model.sets import StackTransfer
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
-from skep.planner.backups.upkeep import DAY_S, Covered, Task, declared_by, is_held, retry_s, title_of
+from skep.planner.backups.upkeep import DAY_S, Covered, UpkeepTask, declared_by, is_held, retry_s, title_of
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
@@ -254,7 +254,7 @@ def _needing_you(record: UpkeepRecord, topic: str, reason: str, cause: str, advi
     return replace(problem, attention=Attention.NEEDS_YOU, next="", advice=advice, command="skep volume ls")
 
 
-def upkeep_event(task: Task, outcome: Outcome) -> tuple[str, str] | None:
+def upkeep_event(task: UpkeepTask, outcome: Outcome) -> tuple[str, str] | None:
     """The reason and message of the event for a task's outcome. A retention follows each backup, and needs none."""
     covered = task.uses[0].covered
     noun = "volume " if isinstance(covered, CoveredVolume) else ""

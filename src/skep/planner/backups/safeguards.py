@@ -119,7 +119,7 @@ def why_copy_is_invalid(stored: StoredTransfer, observed: TransferObservation, t
 
 def has_new_tasks(stored: StoredTransfer, observed: TransferObservation) -> bool:
     """Whether the volumes' users have got a task or container since the transfer last stored their IDs."""
-    return not set(observed.marks) <= set(stored.task_ids)
+    return not set(observed.task_ids) <= set(stored.task_ids)
 
 
 # --- The repository

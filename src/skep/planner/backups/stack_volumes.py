@@ -25,15 +25,15 @@ from skep.model.transfers import (
     TransferStep,
 )
 from skep.planner.backups import plans
+from skep.planner.backups.dependency_order import in_start_order
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
 from skep.planner.backups.reports import ID_SHOWN, describe_step
 from skep.planner.backups.safeguards import needs_saving
 from skep.planner.backups.steps import steps_of
 from skep.planner.backups.targets import after_move
-from skep.planner.backups.turns import in_start_order
 from skep.planner.explain.object_problems import listing
-from skep.planner.volumes.changes import VolumeSurvey, together
-from skep.planner.volumes.pins import Newcomer, VolumePresence, first_node, linked
+from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node
+from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked
 from skep.planner.volumes.sites import SwarmData
 
 READ_BYTES_PER_S = 100e6
@@ -75,7 +75,7 @@ def with_targets(
     items = {item.volume: item for item in request.items}
     refusals: list[str] = []
     data = survey.data
-    for group in dict.fromkeys(tuple(sorted(together(survey, volume))) for volume in items):
+    for group in dict.fromkeys(tuple(sorted(volumes_sharing_node(survey, volume))) for volume in items):
         members = [items[volume] for volume in group if volume in items]
         try:
             node = _given_node(survey, group, members, named) or _free_node(survey, data, members, presence)
@@ -104,11 +104,11 @@ def _given_node(
             return node
         raise RefusedError(f"the node that was to get volume {planned.volume} has left the Swarm")
     homes = {volume: node for volume in group if (node := survey.site(volume).node)}
-    node = next((home for home in homes.values() if not plans.closed_why(home)), named)
+    node = next((home for home in homes.values() if not plans.why_closed(home)), named)
     if node is None and homes:
         # A node that is down may return with newer data, so only a user takes its volumes elsewhere.
         volume, home = next(iter(homes.items()))
-        raise RefusedError(f"volume {volume} is on node {home.name}, which {plans.closed_why(home)}. {plans.ADD_NODE}")
+        raise RefusedError(f"volume {volume} is on node {home.name}, which {plans.why_closed(home)}. {plans.ADD_NODE}")
     return node
 
 
@@ -123,7 +123,7 @@ def _free_node(
     item = max(unpinned, key=lambda item: len(seen[item.volume].has), default=members[0])
     presence = seen[item.volume] if unpinned else VolumePresence()
     _, sharers = linked(item.volume, survey.specs)
-    new = Newcomer(item.volume, next((spec.stack.body for spec in sharers if spec.stack), {}), sharers, (), False)
+    new = UnplacedVolume(item.volume, next((spec.stack.body for spec in sharers if spec.stack), {}), sharers, (), False)
     found = first_node(new, data, presence)
     if not isinstance(found, Node):
         raise RefusedError(f"{found.cause}. {plans.ADD_NODE}")
@@ -148,7 +148,7 @@ def _target_refusals(
                 f"volume {volume} is not in the set, and would keep its services on node {pin.node_name}. Run `skep "
                 f"stack stop {request.stack}` and `skep volume restore {volume} --node {node.name}` first"
             )
-    if why := plans.closed_why(node):
+    if why := plans.why_closed(node):
         yield f"node {node.name} {why}"
     elif any(survey.site(volume).node != node for volume in members.intersection(group)):
         yield from plans.placement_faults(survey, group, node)

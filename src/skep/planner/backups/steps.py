@@ -32,7 +32,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import safeguards, turns
+from skep.planner.backups import dependency_order, safeguards
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
@@ -132,7 +132,7 @@ class Wait:
     limit_s: float = math.inf
 
 
-Turn = StoredTransfer | Wait
+Decision = StoredTransfer | Wait
 """The result of a decision: the next state to store, or a wait."""
 
 PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STALL_S)
@@ -150,7 +150,7 @@ def needs_observation(stored: StoredTransfer) -> bool:
     )
 
 
-def advance(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def advance(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Decide the next state of an active transfer, or that it waits. A wait that has lasted too long fails it."""
     step = stored.transfer.step
     after_deadline = expired(stored, facts.now_s)
@@ -159,7 +159,7 @@ def advance(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     if facts.error:
         # To give up the pin would gain nothing, because no service could start without it.
         never_gives_up = step in (TransferStep.PIN, TransferStep.DONE)
-        decision: Turn = Wait(facts.error, math.inf if never_gives_up else STALL_S)
+        decision: Decision = Wait(facts.error, math.inf if never_gives_up else STALL_S)
     else:
         decide = _STEPS.get(step, _run_jobs)
         decision = decide(stored, facts)
@@ -205,9 +205,9 @@ def _queued_in(step: TransferStep, stored: StoredTransfer) -> tuple[str, ...]:
     """The workloads that must wait for their turn by `depends_on` when this step begins."""
     if step is TransferStep.STOP:
         # On the way back, no further workload is stopped.
-        return stored.queued if stored.outcome else turns.needed_by(stored.dependants)
+        return stored.queued if stored.outcome else dependency_order.needed_by(stored.dependants)
     if step is TransferStep.START:
-        return turns.queued_at_start(stored)
+        return dependency_order.queued_at_start(stored)
     return ()
 
 
@@ -307,7 +307,7 @@ def _observation(facts: TransferFacts) -> TransferObservation:
     return facts.observed
 
 
-def _if_stop_is_harmless(stored: StoredTransfer, facts: TransferFacts, next_state: StoredTransfer) -> Turn:
+def _if_stop_is_harmless(stored: StoredTransfer, facts: TransferFacts, next_state: StoredTransfer) -> Decision:
     """Go on to a state that replaces containers, unless that would delete data in their anonymous volumes."""
     check = facts.stop_check
     if check is None:
@@ -317,7 +317,7 @@ def _if_stop_is_harmless(stored: StoredTransfer, facts: TransferFacts, next_stat
     return _with_warning(next_state, check.warning)
 
 
-def _begin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _begin(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """QUEUED: enter the first step."""
     begun = _next_step(stored, facts.now_s)
     if TransferStep.CONSTRAIN in stored.steps:  # a new constraint may restart the services
@@ -325,17 +325,19 @@ def _begin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return begun
 
 
-def _constrain(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _constrain(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """CONSTRAIN: wait until the driver has tied every service to the source, so that none starts on the target."""
     observed = _observation(facts)
     if obstacle := safeguards.stop_obstacle(stored, observed):
         return failed(stored, obstacle, facts.now_s)
-    if observed.loose:
-        return Wait(f"pinning {listing(list(observed.loose))} to {stored.transfer.source}, after any release", WAIT_S)
+    if observed.unconstrained:
+        return Wait(
+            f"pinning {listing(list(observed.unconstrained))} to {stored.transfer.source}, after any release", WAIT_S
+        )
     return _next_step(stored, facts.now_s)
 
 
-def _wait(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _wait(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """WAIT: let the runs and jobs that use the volumes end. Then begin the stop, if the transfer has one."""
     observed = _observation(facts)
     will_stop = TransferStep.STOP in stored.steps
@@ -348,7 +350,7 @@ def _wait(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return _begin_stop(stored, facts) if will_stop else _next_step(stored, facts.now_s)
 
 
-def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Ask for the stop of the services, once nothing else would prolong their outage."""
     observed = _observation(facts)
     is_restore = stored.transfer.kind is TransferKind.RESTORE
@@ -366,14 +368,14 @@ def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return _if_stop_is_harmless(stored, facts, _next_step(halted, facts.now_s))
 
 
-def _stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """STOP: wait until all users of the volumes have stopped, each after the workloads that depend on it."""
     if stored.outcome:
         return _finish_stops(stored, facts)
     observed = _observation(facts)
     if obstacle := safeguards.stop_obstacle(stored, observed):
         return failed(stored, obstacle, facts.now_s)
-    queued = turns.queued_to_stop(stored, observed)
+    queued = dependency_order.queued_to_stop(stored, observed)
     if queued != stored.queued:
         return replace(stored, queued=queued)
     if stopping := names_of(user for user in observed.users if user.may_run and user.name not in queued):
@@ -381,16 +383,16 @@ def _stop(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     if observed.targets_lack_volumes:  # there is nothing to measure, so the outage is spared these jobs
         stored = replace(stored, steps=tuple(step for step in stored.steps if step is not TransferStep.MEASURE))
     # From here on, any other task shows that a service was started during the copy.
-    stopped = replace(stored.with_task_ids(observed.marks), term=facts.term)
+    stopped = replace(stored.with_task_ids(observed.task_ids), term=facts.term)
     return _next_step(stopped, facts.now_s)
 
 
-def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """STOP on the way back: wait a while for the dependencies that were already told to stop.
 
     A stop cannot be called off. Such a dependency would look ready, and then end while its dependants start.
     """
-    told_to_stop = {*turns.needed_by(stored.dependants)}.difference(stored.queued)
+    told_to_stop = {*dependency_order.needed_by(stored.dependants)}.difference(stored.queued)
     stopping = names_of(user for user in _observation(facts).users if user.name in told_to_stop and user.may_run)
     if stopping and abs(facts.now_s - stored.since_s) < STUCK_S:  # `abs`: the clock may have been set back
         return Wait(f"waiting for {stopping} to stop")
@@ -400,7 +402,7 @@ def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Turn:
 # --- Steps without jobs: loading dumps
 
 
-def _mark(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _mark(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """MARK: wait until no earlier job can write the volumes, so that dumps may be loaded into them.
 
     They are marked as partial by now: the driver sets the marks of a state before it asks for the next one.
@@ -414,7 +416,7 @@ def _wait_for_writer(stored: StoredTransfer, facts: TransferFacts, items: Iterab
     return Wait(why, END_S) if why else None
 
 
-def _load(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _load(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """LOAD: keep the services stopped until the restore of the stack has loaded its dumps.
 
     The wait needs no limit. That restore limits the time of its load, and cancels the transfer if the load fails.
@@ -468,7 +470,7 @@ def _wait_before_pin(stored: StoredTransfer, facts: TransferFacts) -> Wait | Non
     return _wait_for_writer(stored, facts, used)
 
 
-def _pin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _pin(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """PIN: wait until the driver has set the `due_pins`. This is the last chance to return to the old node."""
     observed = _observation(facts)
     is_committed = any(writes_live_copy(stored, item) or item.fill == "pinned" for item in stored.items)
@@ -492,7 +494,7 @@ def _pin(stored: StoredTransfer, facts: TransferFacts) -> Turn:
 # --- Steps without jobs: from the start to the end
 
 
-def _start(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _start(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """START: wait until the stopped services run again. The stop was lifted when this step began."""
     if stored.queued:
         return _start_dependants(stored, facts)
@@ -516,11 +518,11 @@ def _start(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return Wait(f"waiting for {down} to run{place}", STALL_S)
 
 
-def _start_dependants(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _start_dependants(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Start the queued workloads whose dependencies are ready. In the end they start without one that stays down."""
     observed = _observation(facts)
     waited_s = abs(facts.now_s - stored.turn_s)
-    waiting = turns.awaited(stored, observed, waited_s)
+    waiting = dependency_order.awaited(stored, observed, waited_s)
     if len(waiting) < len(stored.queued):  # a workload starts by leaving the queue
         return replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
     # The dependencies that were started, and are not ready.
@@ -530,10 +532,10 @@ def _start_dependants(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     if waited_s < limit_s:
         return Wait(f"waiting for {listing(late)} to be ready before starting {held}")
     warning = f"{listing(late)} was not ready after {duration_text(limit_s)}, so {held} started without it"
-    return _with_warning(replace(stored, dependants=turns.without_needs(stored.dependants, late)), warning)
+    return _with_warning(replace(stored, dependants=dependency_order.without_needs(stored.dependants, late)), warning)
 
 
-def _stay_up(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _stay_up(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Note the end of the outage. On a new copy, also wait until the same tasks have run for UP_S.
 
     A database that rejects its new copy runs for a moment too.
@@ -546,7 +548,7 @@ def _stay_up(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     if has_just_come_up:
         if facts.idle_s >= STALL_S:
             return Wait(f"{services} keeps restarting", STALL_S)  # which `advance` turns into a failure at once
-        return _with_view(stored.with_task_ids(observed.marks), outage_s=since_stop_s)
+        return _with_view(stored.with_task_ids(observed.task_ids), outage_s=since_stop_s)
     is_on_new_copy = transfer.kind is not TransferKind.BACKUP and not stored.outcome
     up_s = since_stop_s - transfer.outage_s  # negative if the clock was set back
     if is_on_new_copy and 0 <= up_s < UP_S:
@@ -554,7 +556,7 @@ def _stay_up(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return _next_step(stored, facts.now_s)
 
 
-def _end(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _end(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """DONE: give the transfer its final state. A backup of an empty volume succeeds with a warning."""
     empty = [item.volume for item in stored.items if item.size_bytes == 0]
     if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and empty:
@@ -563,7 +565,7 @@ def _end(stored: StoredTransfer, facts: TransferFacts) -> Turn:
     return _with_view(stored, state=stored.outcome or TransferState.SUCCEEDED)
 
 
-_STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Turn]] = {
+_STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Decision]] = {
     TransferStep.QUEUED: _begin,
     TransferStep.CONSTRAIN: _constrain,
     TransferStep.WAIT: _wait,
@@ -579,7 +581,7 @@ _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Turn]] =
 # --- Steps with jobs
 
 
-def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Decide a step that runs a restic job for each volume: launch the jobs, watch them, and take their outcomes."""
     # This comes first, so that no outcome is accepted after a service has run beside its job.
     if facts.observed and (why := safeguards.why_copy_is_invalid(stored, facts.observed, facts.term)):
@@ -627,7 +629,7 @@ def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
     return by_step.get(transfer.step, True)
 
 
-def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Turn:
+def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """List jobs for the pending volumes, once their targets and the repository are free. The driver creates them."""
     step = stored.transfer.step
     pending = _pending_items(stored)

@@ -8,8 +8,8 @@ from skep.model.runs import RUN_LABEL
 from skep.model.volumes import local_volumes, volumes_on, with_volumes, without_pins
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
-from skep.planner.volumes.changes import VolumeSurvey, together
-from skep.planner.volumes.pins import linked, unmet
+from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node
+from skep.planner.volumes.pins import linked, unmet_constraints
 from skep.planner.volumes.sites import SwarmData
 
 
@@ -18,7 +18,7 @@ def movable(survey: VolumeSurvey, node_id: str) -> Iterator[tuple[str, ...]]:
     pins = (site.pin for site in survey.sites.values())
     left = [pin.volume for pin in pins if pin and pin.node_id == node_id and not pin.exempt]
     while left:
-        volumes = tuple(together(survey, left[0]))
+        volumes = tuple(volumes_sharing_node(survey, left[0]))
         left = [volume for volume in left if volume not in volumes]
         yield volumes
 
@@ -39,7 +39,9 @@ def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple
             return [], f"{obstacle} for {user.name}"
     _, declared = linked(volumes[0], survey.specs)  # a workload may have no service now, like a scheduled job
     nodes = [
-        node for node in nodes if not any(unmet(spec, node) for spec in declared) and _takes_all(data, node, users)
+        node
+        for node in nodes
+        if not any(unmet_constraints(spec, node) for spec in declared) and _takes_all(data, node, users)
     ]
     if not nodes:
         names = {service.name for service in users} | {spec.name for spec in declared}

@@ -63,7 +63,7 @@ def node_of(backup: Transfer | StackTransfer) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class RepositoryUse:
     """A volume or stack whose policy names the repository. `good` is its last good backup, which went there."""
 
     covered: Covered
@@ -71,7 +71,7 @@ class Use:
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class UpkeepTask:
     """A chore that is due at `due_s`.
 
     uses: those that it serves, the last backed up first. A retention serves only one.
@@ -79,7 +79,7 @@ class Task:
     """
 
     chore: Chore
-    uses: tuple[Use, ...]
+    uses: tuple[RepositoryUse, ...]
     due_s: float
     reads_all: bool = False
 
@@ -89,35 +89,39 @@ class Task:
         return subject_of(self.uses[0].covered) if self.chore is Chore.RETAIN else ""
 
 
-def next_task(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Task | None:
+def next_task(
+    repository: Repository, record: UpkeepRecord, uses: Sequence[RepositoryUse], now_s: float
+) -> UpkeepTask | None:
     """The task to do now, or else the next one. Retention comes before the prune that frees its data."""
     retried = (_delayed(task, record, now_s) for task in _tasks(repository, record, uses, now_s))
     return min(retried, key=lambda task: max(task.due_s, now_s), default=None)
 
 
-def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Iterator[Task]:
+def _tasks(
+    repository: Repository, record: UpkeepRecord, uses: Sequence[RepositoryUse], now_s: float
+) -> Iterator[UpkeepTask]:
     """All tasks that are due or will be. Of those that are due, the first is done first."""
     if not uses:
         return
     all_uses = tuple(sorted(uses, key=lambda use: -use.good.ended_s))
     if record.is_damaged:
         # Nothing is deleted from a damaged repository. Only a check ends that, so it runs even without a schedule.
-        yield Task(Chore.CHECK, all_uses, now_s, reads_all=True)
+        yield UpkeepTask(Chore.CHECK, all_uses, now_s, reads_all=True)
         return
     owed = [use for use in uses if _owes_retention(record, use) and not is_held(record, use.covered)]
     must_check_first = record.needs_check and bool(repository.check)  # a restored store may have forgotten damage
     if not must_check_first:
-        yield from (Task(Chore.RETAIN, (use,), now_s) for use in owed)
+        yield from (UpkeepTask(Chore.RETAIN, (use,), now_s) for use in owed)
         if record.has_garbage:
-            yield Task(Chore.PRUNE, all_uses, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
+            yield UpkeepTask(Chore.PRUNE, all_uses, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
     elif owed:
-        yield Task(Chore.CHECK, all_uses, now_s)
+        yield UpkeepTask(Chore.CHECK, all_uses, now_s)
     if repository.check:
         due_s = next_due_s(repository.check, "", _past(record.checked_s, now_s))
-        yield Task(Chore.CHECK, all_uses, due_s or math.inf)
+        yield UpkeepTask(Chore.CHECK, all_uses, due_s or math.inf)
 
 
-def _owes_retention(record: UpkeepRecord, use: Use) -> bool:
+def _owes_retention(record: UpkeepRecord, use: RepositoryUse) -> bool:
     """Whether a retention is due for the volume or stack: once after each backup, and again after a failure."""
     good = use.good
     subject = subject_of(use.covered)
@@ -134,7 +138,7 @@ def _has_retention(covered: Covered) -> bool:
     return isinstance(covered, CoveredStack) or covered.policy.keep is not None
 
 
-def _delayed(task: Task, record: UpkeepRecord, now_s: float) -> Task:
+def _delayed(task: UpkeepTask, record: UpkeepRecord, now_s: float) -> UpkeepTask:
     """Put a task off until its retry, if it has failed before."""
     setback = record.setback(task.chore, task.subject)
     if setback is None:
@@ -154,7 +158,7 @@ def _past(time_s: float, now_s: float) -> float:
     return 0.0 if time_s > now_s + CORRECTION_S else time_s
 
 
-def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[list[Order]]:
+def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> list[list[Order]]:
     """The jobs of a task. Each is a list: its order, and then the substitutes for a node that takes no job."""
     covered = task.uses[0].covered
     action = _action(repository, task)
@@ -173,7 +177,7 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
     return [[order_on(*places[0]), order_on(covered.cluster, "")]]
 
 
-def _action(repository: Repository, task: Task) -> Retain | ListSets | Prune | Check:
+def _action(repository: Repository, task: UpkeepTask) -> Retain | ListSets | Prune | Check:
     """The action of a task's job. A stack's retention begins with a listing, from which skep chooses what to forget."""
     use = task.uses[0]
     covered = use.covered
@@ -199,7 +203,7 @@ def suits_another_node(outcome: Outcome) -> bool:
     return isinstance(outcome, JobFailure) and outcome.cause in (Cause.NODE_DOWN, Cause.NOT_STARTED)
 
 
-def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> UpkeepRecord:
+def with_outcome(record: UpkeepRecord, task: UpkeepTask, outcome: Outcome, now_s: float) -> UpkeepRecord:
     """The record with the outcome of a task."""
     before = record.setback(task.chore, task.subject)
     others = tuple(setback for setback in record.setbacks if setback is not before)

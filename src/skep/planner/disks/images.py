@@ -1,6 +1,6 @@
 """Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again.
 
-A `Need` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the registry and
+A `NeededImage` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the registry and
 calls again with the answer.
 """
 
@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.cleaning import HeldImage, ImageView, Keep, Need, NodeCleaningView
+from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage, NodeCleaningView
 from skep.model.engine import Container, Service
 from skep.model.images import build_of, is_id, normal, repository, unaliased
 from skep.model.json import JsonObject, list_at, object_at, value_at
@@ -39,28 +39,28 @@ def images_in(service: JsonObject) -> Iterator[str]:
     return (str(image) for image in (container.get("Image"), *mounted) if image)
 
 
-def service_needs(services: Iterable[Service]) -> Iterator[Need]:
+def service_needs(services: Iterable[Service]) -> Iterator[NeededImage]:
     """The images that services need, in their current and previous specs.
 
     Any service can get a task on any node, and Docker can roll it back.
     """
     for service in services:
-        yield from (Need(image, Keep.SERVICE, f"service {service.name}") for image in images_in(service.spec))
+        yield from (NeededImage(image, Keep.SERVICE, f"service {service.name}") for image in images_in(service.spec))
         for image in images_in(service.previous_spec or {}):
-            yield Need(image, Keep.SERVICE, f"the previous version of service {service.name}")
+            yield NeededImage(image, Keep.SERVICE, f"the previous version of service {service.name}")
 
 
-def container_needs(containers: Iterable[Container]) -> Iterator[Need]:
+def container_needs(containers: Iterable[Container]) -> Iterator[NeededImage]:
     """The images that containers need, which they hold in every state. Running ones come first."""
     for container in sorted(containers, key=lambda container: container.state != "running"):
         state = "" if container.state == "running" else f" ({container.state})"
-        yield Need(container.image_id or container.image, Keep.IN_USE, f"container {container.name}{state}")
+        yield NeededImage(container.image_id or container.image, Keep.IN_USE, f"container {container.name}{state}")
 
 
-def by_reason(needs: Iterable[Need]) -> list[Need]:
+def by_reason(needs: Iterable[NeededImage]) -> list[NeededImage]:
     """One need for each reference, the most telling first."""
     order = list(Keep)
-    first: dict[str, Need] = {}
+    first: dict[str, NeededImage] = {}
     for need in sorted(needs, key=lambda need: order.index(need.reason)):
         first.setdefault(need.image, need)
     return list(first.values())
@@ -69,13 +69,13 @@ def by_reason(needs: Iterable[Need]) -> list[Need]:
 # --- One image
 
 
-def decide(image: HeldImage, needs: Sequence[Need], answers: Answers) -> Need | Lookup | None:
+def decide(image: HeldImage, needs: Sequence[NeededImage], answers: Answers) -> NeededImage | Lookup | None:
     """The reason to keep the image, or the next question for a registry. None if the image may be removed."""
     if need := next((need for need in needs if _is_named(image, need.image)), None):
         return need
     repositories = dict.fromkeys(map(repository, (*image.tags, *image.digests)))
     if not image.digests:
-        return Need(image.id, Keep.NO_REGISTRY, "built or loaded here, so no registry has it")
+        return NeededImage(image.id, Keep.NO_REGISTRY, "built or loaded here, so no registry has it")
     for name in repositories:
         if obstacle := _unless_in_registry(image, name, answers):
             return obstacle
@@ -108,7 +108,7 @@ def _digests(image: HeldImage) -> set[str]:
     return {image.id, *(digest.partition("@")[2] for digest in image.digests)}
 
 
-def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need | Lookup | None:
+def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> NeededImage | Lookup | None:
     """Keep the image, unless the repository `name` still has one of its digests.
 
     A digest proves nothing by itself: the image may be built here, or deleted from the registry since its pull.
@@ -119,13 +119,13 @@ def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need |
         if answer is None:
             return Lookup(reference)
         if isinstance(answer, RegistryError):
-            failure = Need(image.id, Keep.UNKNOWN, str(answer))
+            failure = NeededImage(image.id, Keep.UNKNOWN, str(answer))
         elif answer:
             return None
-    return failure or Need(image.id, Keep.NO_REGISTRY, f"no registry has this build of {name}")
+    return failure or NeededImage(image.id, Keep.NO_REGISTRY, f"no registry has this build of {name}")
 
 
-def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> Need | Lookup | None:
+def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> NeededImage | Lookup | None:
     """Keep the image, unless the registry has the same build under this tag.
 
     A tag goes with its image, and may be all that says which build it was, as in `app:before-upgrade`.
@@ -134,12 +134,12 @@ def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> Ne
     if answer is None:
         return Lookup(tag)
     if isinstance(answer, RegistryError):
-        return Need(image.id, Keep.UNKNOWN, str(answer))
+        return NeededImage(image.id, Keep.UNKNOWN, str(answer))
     why = f"the tag {tag} names another build in the registry" if answer else f"no registry has the tag {tag}"
-    return None if answer in _digests(image) else Need(image.id, Keep.NO_REGISTRY, why)
+    return None if answer in _digests(image) else NeededImage(image.id, Keep.NO_REGISTRY, why)
 
 
-def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Need | Lookup | None:
+def _if_tagged_in_registry(image: HeldImage, need: NeededImage, answers: Answers) -> NeededImage | Lookup | None:
     """Keep the image if the registry resolves the needed tag to it.
 
     Nodes pull by digest, so only the registry knows which of their images the tag of a revision names.
@@ -148,7 +148,7 @@ def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Ne
     if answer is None:
         return Lookup(reference)
     if isinstance(answer, RegistryError):
-        return Need(image.id, Keep.UNKNOWN, f"{need.detail} may need it: {answer}")
+        return NeededImage(image.id, Keep.UNKNOWN, f"{need.detail} may need it: {answer}")
     return need if answer in _digests(image) else None
 
 
@@ -160,7 +160,7 @@ def oldest_first(images: Iterable[HeldImage]) -> list[HeldImage]:
     return sorted(images, key=lambda image: (image.created_s, image.id))
 
 
-def image_view(image: HeldImage, kept: Need | None) -> ImageView:
+def image_view(image: HeldImage, kept: NeededImage | None) -> ImageView:
     """The image as users see it, named by a tag, or else by the start of its digest or ID."""
     digests = (f"{repository(digest)}@{build_of(digest)}" for digest in image.digests)
     name = next(iter([*sorted(map(unaliased, image.tags)), *digests]), build_of(image.id))

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 from skep.model.doctor import PROBE_LABEL, Check, CheckResult, Finding
-from skep.model.engine import ENDED, Node, Service, Task, is_global
+from skep.model.engine import ENDED_STATES, Node, Service, Task, is_global
 from skep.model.json import JsonObject, list_at, number_at, value_at
 from skep.model.spec import WorkloadSpec
 from skep.model.stack_objects import ClusterObject
@@ -129,7 +129,7 @@ class Usage:
         """The tasks that have not ended. A container from `docker run` has a task without a service."""
         names = {one.id: one.name for one in self.networks}
         found = defaultdict(list)
-        for task in (task for task in self.tasks if task.state not in ENDED):
+        for task in (task for task in self.tasks if task.state not in ENDED_STATES):
             user = self.users.get(task.service_id)
             for name in user.networks if user else (names.get(id, id) for id in task.networks):
                 found[name].append(task)

@@ -29,7 +29,7 @@ from skep.planner.explain.messages import (
     explain_note,
     explain_retry,
 )
-from skep.planner.members import LASTING_MAX_S, Census, has_stopped, is_exit_count, proven_s, take
+from skep.planner.members import LASTING_MAX_S, Census, has_stopped, is_exit_count, proven_s, take_census
 from skep.planner.probation import is_rolling_out, probation_s
 
 _NOTED = {
@@ -83,7 +83,7 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     """
     if desired.stopped:
         return has_stopped(observed) and not ledger.entries
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     return (
         observed.complete
         and not (desired.removed and observed.lost)
@@ -102,7 +102,7 @@ def is_rolled_out(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     """Whether the object has converged, and is not merely between two crashes of its release."""
     if desired.stopped or not is_converged(desired, observed, ledger):
         return False
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     return not (is_rolling_out(census) and probation_s(census))
 
 
@@ -124,7 +124,7 @@ def unproven_s(desired: Desired, observed: Observed, ledger: Ledger) -> float:
     """
     if desired.stopped:
         return 0.0
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     waits = [_lasting_s(census, m) - m.well_s for m in census.staying] if desired.lasting_s else []
     return max((probation_s(census), *waits))
 
@@ -153,7 +153,7 @@ def conditions(
 
     `now_s` is the same moment as `wall_s`, on the planner's clock. `settled` is the last rolled-out generation.
     """
-    census = take(desired, observed, ledger)
+    census = take_census(desired, observed, ledger)
     stated = [
         _available(census, observed, plan),
         _progressing(desired, census, plan, settled),
@@ -329,7 +329,7 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
         return known
     if EVERYTHING in observed.silent:
         return None if waits else before
-    seen = _counted(take(desired, observed, ledger), now_s)
+    seen = _counted(take_census(desired, observed, ledger), now_s)
     seen = replace(seen, complete=is_rolled_out(desired, observed, ledger))
     if any(member.canary == "started" for member in observed.members):
         known = None  # The canary has its own deadline. The rollout's deadline starts after it.

@@ -8,16 +8,16 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
-from skep.model.engine import LIVE, Node, Service, Task, is_global
+from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.json import number_at, object_at, value_at
 from skep.model.nodes import DrainMove
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import (
-    is_moved,
+    excluded_nodes,
     is_settled,
     is_updating,
-    may_go_first,
-    nodes_left,
+    may_start_first,
+    should_move_first,
     written_mounts,
 )
 from skep.model.service_update import disturbs_others
@@ -51,7 +51,9 @@ def drain_effects(
     scheduler = Scheduler([n for n in nodes if n.id != node.id and is_open(n)], services, tasks, "other ")
     ordered = sorted(services, key=lambda s: s.name)
     effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
-    starting = {task.service_id for task in tasks if task.desired_state in LIVE and node.id in up and is_open(node)}
+    starting = {
+        task.service_id for task in tasks if task.desired_state in WANTED_STATES and node.id in up and is_open(node)
+    }
     told = (
         _of_runs(effect, node, s, s.name in scheduled) or _with_data(effect, node, s, is_shared, s.id in starting)
         for effect, s in zip(effects, ordered, strict=True)
@@ -141,7 +143,7 @@ def _effect(
     if "Replicated" not in mode or value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition") == "none":
         return replace(stop, detail="this job would be interrupted")
     # Replicas that are leaving another node need a place too, and can no longer come to this one.
-    leaving = {node.id, *nodes_left(service.spec)}
+    leaving = {node.id, *excluded_nodes(service.spec)}
     if obstacle := scheduler.place(service, {t.slot for t in running if t.node_id in leaving}):
         return replace(stop, detail=obstacle, needs_force=True)
     effect, detail, needs_force = _replacement(service, here, len(running), stays)
@@ -150,10 +152,10 @@ def _effect(
 
 def _replacement(service: Service, here: int, running: int, stays: bool) -> tuple[str, str, bool]:
     """Return how replicas that fit elsewhere get there: the effect, its description, and whether it needs --force."""
-    paced = is_moved(service, here) and not stays
+    paced = should_move_first(service, here) and not stays
     if paced and not is_settled(service) and not is_updating(service):
         return "replace", "its last rollout is unfinished, so its replicas here would stop at once", True
-    if paced and may_go_first(service):
+    if paced and may_start_first(service):
         return "move", "each replica stops after its replacement has started", False
     if here == running and not paced:
         return "replace", "it would be down until a replacement has started", True

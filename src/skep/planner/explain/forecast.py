@@ -23,7 +23,7 @@ from skep.planner.members import (
     is_from_failed_rollout,
     last_exited,
     proven_s,
-    take,
+    take_census,
 )
 from skep.planner.placement import SourcePicker
 from skep.planner.planner import taken_slots
@@ -118,7 +118,7 @@ class Forecast:
 
     @cached_property
     def _census(self) -> Census:
-        return take(self.desired, self.observed, self.ledger)
+        return take_census(self.desired, self.observed, self.ledger)
 
     @cached_property
     def _entries(self) -> Mapping[str, Entry]:

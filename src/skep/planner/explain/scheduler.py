@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from skep.model.engine import LIVE, NO_COMPUTE, Compute, Node, Service, Task, platform, runs_on
+from skep.model.engine import NO_COMPUTE, WANTED_STATES, Compute, Node, Service, Task, platform, runs_on
 from skep.model.json import list_at, number_at, object_at
-from skep.model.service_drain import nodes_left, returned
-from skep.planner.render.constraints import holds, is_open
+from skep.model.service_drain import excluded_nodes, with_nodes_allowed
+from skep.planner.render.constraints import is_open, node_meets
 
 
 class Scheduler:
@@ -27,7 +27,7 @@ class Scheduler:
         self._reserved |= {task.service_id: task.reserved for task in sorted(tasks, key=lambda t: t.created_s)}
         by_id = {service.id: service for service in services}
         for task in tasks:
-            if task.desired_state in LIVE and task.node_id in self._placed and task.service_id in by_id:
+            if task.desired_state in WANTED_STATES and task.node_id in self._placed and task.service_id in by_id:
                 self._placed[task.node_id].append(by_id[task.service_id])
                 self._slots[task.service_id].add(task.slot)
 
@@ -50,13 +50,15 @@ class Scheduler:
 
     def _filters(self, service: Service) -> Iterator[tuple[Callable[[Node], bool], str]]:
         """Yield each filter, with the message for when it leaves no node."""
-        placement = object_at(returned(service.spec, nodes_left(service.spec)), "TaskTemplate", "Placement")
+        placement = object_at(
+            with_nodes_allowed(service.spec, excluded_nodes(service.spec)), "TaskTemplate", "Placement"
+        )
         active = f"{self._other}active node"
         rest = f"the {self._other}nodes"
         yield is_open, f"there is no {active}"
         if constraints := [str(constraint) for constraint in list_at(placement, "Constraints")]:
             yield (
-                lambda node: all(holds(constraint, node) for constraint in constraints),
+                lambda node: all(node_meets(constraint, node) for constraint in constraints),
                 f"no {active} satisfies {', '.join(constraints)}",
             )
         listed = map(object_at, list_at(placement, "Platforms"))

@@ -21,12 +21,12 @@ from skep.model.volumes import backup_policies, volumes_on
 from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
-from skep.planner.render.constraints import constraint_parts, explain_unmet, holds, is_open
-from skep.planner.sets.choice import is_by, newest_set, passed_over, sets_of
+from skep.planner.render.constraints import constraint_parts, explain_unmet, is_open, node_meets
+from skep.planner.sets.choice import is_taken_by, newest_set, passed_over, sets_of
 from skep.planner.sets.gaps import host_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
-from skep.planner.volumes.pins import linked, pinned_by, unmet
+from skep.planner.volumes.pins import linked, pinned_by, unmet_constraints
 
 # --- The folder alone
 
@@ -74,7 +74,7 @@ def old_hosts(workloads: Sequence[WorkloadSpec], nodes: Sequence[Node]) -> Itera
         for constraint in workload.constraints:
             key, operator, _ = constraint_parts(constraint)
             names_host = operator == "==" and key.lower() in ("node.hostname", "node.ip", "node.id")
-            if names_host and not any(holds(constraint, node) for node in nodes):
+            if names_host and not any(node_meets(constraint, node) for node in nodes):
                 yield f"Warning: {workload.name} cannot start, because no host meets {constraint}. {_rename(nodes)}"
 
 
@@ -91,7 +91,7 @@ def without_data(volumes: Collection[str]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class RebuildFacts:
     """The facts about a new Swarm. Nodes go by their IDs.
 
     missing: the policies of the volumes that no node has whole. `listings` has their repositories.
@@ -111,7 +111,7 @@ class Findings:
     at_s: float = 0.0
 
 
-def choose_fills(findings: Findings) -> list[Fill]:
+def choose_fills(findings: RebuildFacts) -> list[Fill]:
     """Choose the restores. Raises RefusedError with a line for each volume that has no backup or no node."""
     sources = {cover.volume: _choose_backup(findings, cover.volume) for cover in findings.missing}
     found = {volume: source for volume, source in sources.items() if source}
@@ -138,7 +138,7 @@ def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) 
         raise RefusedError(f"another backup is still being restored. Wait for it, or run {' and '.join(cancels)}")
 
 
-def _choose_backup(findings: Findings, volume: str) -> Fill | None:
+def _choose_backup(findings: RebuildFacts, volume: str) -> Fill | None:
     """Choose a volume's backup: the one whose restore has begun, or else the newest.
 
     Both sets and single snapshots count, since a policy may have changed its kind. But a member of a set prefers the
@@ -161,21 +161,21 @@ def _choose_backup(findings: Findings, volume: str) -> Fill | None:
     return max(candidates, key=lambda fill: fill.time_s, default=None)
 
 
-def _volume_snapshots(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
+def _volume_snapshots(findings: RebuildFacts, repository: str, volume: str) -> list[Snapshot]:
     wanted = (findings.cluster, volume, SnapshotKind.BACKUP)
     listed = findings.listings[repository].snapshots
-    in_time = (snapshot for snapshot in listed if is_by(snapshot, findings.at_s))
+    in_time = (snapshot for snapshot in listed if is_taken_by(snapshot, findings.at_s))
     return [snapshot for snapshot in in_time if (snapshot.cluster, snapshot.volume, snapshot.kind) == wanted]
 
 
-def _exists(findings: Findings, fill: Fill) -> bool:
+def _exists(findings: RebuildFacts, fill: Fill) -> bool:
     """Whether the backup of an earlier choice is still whole in its repository."""
     listing = findings.listings.get(fill.repository, Listing(()))
     whole = (backup.id for backup in listing.sets if backup.is_whole)
     return fill.id in (*whole, *(snapshot.id for snapshot in listing.snapshots))
 
 
-def _no_backup(findings: Findings, cover: Cover) -> str:
+def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
     """Say why a volume has no backup to restore."""
     listing = findings.listings[cover.repository]
     cluster = findings.cluster
@@ -183,13 +183,13 @@ def _no_backup(findings: Findings, cover: Cover) -> str:
         others = f", only of {', '.join(sorted(clusters))}" if clusters else ""
         return f"repository {cover.repository} has no backup of cluster {cluster}{others}. Check its address"
     sets = () if cover.is_own else sets_of(listing, cluster, cover.stack)
-    sets = [backup for backup in sets if is_by(backup, findings.at_s)]
+    sets = [backup for backup in sets if is_taken_by(backup, findings.at_s)]
     when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
     why = f": {sets[-1].fault or 'the last set of its stack lacks it'}" if sets else ""
     return f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}{why}"
 
 
-def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:
+def _places(findings: RebuildFacts, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:
     """The node of each volume, and the faults. Volumes that share a service share a node."""
     places: dict[str, str] = {}
     faults = []
@@ -197,7 +197,11 @@ def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, 
         if volume in places:
             continue
         together, users = linked(volume, findings.workloads)
-        fitting = [node for node in findings.nodes if is_open(node) and not any(unmet(user, node) for user in users)]
+        fitting = [
+            node
+            for node in findings.nodes
+            if is_open(node) and not any(unmet_constraints(user, node) for user in users)
+        ]
         kept = sorted(together.intersection(findings.holders))
         if beside := [node for node in fitting if all(node.id in findings.holders[other] for other in kept)]:
             own = {other: sources[other] for other in together if other in sources}
@@ -211,7 +215,7 @@ def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, 
     return places, faults
 
 
-def _best_node(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
+def _best_node(findings: RebuildFacts, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
     """Choose the node for volumes that belong together. `given` counts those that each node has got so far.
 
     A node on which a copy has begun comes first, then the host of the same name as before, at which DNS may point, and
@@ -229,13 +233,13 @@ def _best_node(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[
     return min(nodes, key=rank)
 
 
-def found_nodes(findings: Findings) -> Iterator[tuple[str, Node]]:
+def found_nodes(findings: RebuildFacts) -> Iterator[tuple[str, Node]]:
     """The existing volumes that their deploys would pin, each with its only node."""
     for volume, ids in findings.holders.items():
         users = linked(volume, findings.workloads)[1]
         nodes = [node for node in findings.nodes if node.id in ids]
         is_single = len(nodes) == 1 and any(volume in pinned_by(user) for user in users)
-        if is_single and not any(unmet(user, nodes[0]) for user in users):
+        if is_single and not any(unmet_constraints(user, nodes[0]) for user in users):
             yield volume, nodes[0]
 
 
@@ -255,7 +259,7 @@ def awaited_volumes(stack: str, workloads: Sequence[WorkloadSpec]) -> set[str]:
 # --- The plan
 
 
-def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
+def fill_lines(fill: Fill, findings: RebuildFacts, now_s: float) -> Iterator[str]:
     """The backup with its age, and a line for each volume."""
     names = {node.id: node.name for node in findings.nodes}
     age = age_text(max(0.0, now_s - fill.time_s))
@@ -269,7 +273,7 @@ def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
         yield f"  {volume}{what}: to node {names[id]}"
 
 
-def fill_warnings(fill: Fill, findings: Findings) -> Iterator[str]:
+def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
     """The reasons why the data may differ from the user's expectation."""
     if not findings.at_s and any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
         yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
@@ -287,14 +291,14 @@ def fill_warnings(fill: Fill, findings: Findings) -> Iterator[str]:
             yield f"{workload.name} ran {image.partition('@')[0]} at the backup, and starts with {workload.image}"
 
 
-def kept_lines(findings: Findings) -> Iterator[str]:
+def kept_lines(findings: RebuildFacts) -> Iterator[str]:
     """Name the volumes that exist."""
     for volume, ids in findings.holders.items():
         names = ", ".join(node.name for node in findings.nodes if node.id in ids)
         yield f"Volume {volume} is on {names} already, and stays as it is."
 
 
-def other_stacks(findings: Findings) -> Iterator[str]:
+def other_stacks(findings: RebuildFacts) -> Iterator[str]:
     """Name the stacks that were backed up, but removed since or deployed by hand."""
     sets = (backup for listing in findings.listings.values() for backup in listing.sets)
     for stack in sorted({backup.stack for backup in sets if backup.cluster == findings.cluster}):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import ALIVE, LIVE, Node, Service, is_global, is_job
+from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node, Service, is_global, is_job
 from skep.model.json import number_at, value_at
 from skep.model.maintenance import Outage
 from skep.model.nodes import Availability, availability_of, serves
@@ -76,7 +76,7 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
 
     A round waits for the jobs that are running. Their future runs have an outage if they need a volume of the node.
     """
-    jobs = {service.name for service in swarm.services if ends(service)}
+    jobs = {service.name for service in swarm.services if is_finite_job(service)}
     why = no_spare(node, swarm.nodes)
     own = [Outage("", why)] if why else []
     lasting = [effect for effect in effects if effect.service not in jobs]
@@ -106,7 +106,7 @@ _NO_SPARE = {
 }
 
 
-def ends(service: Service) -> bool:
+def is_finite_job(service: Service) -> bool:
     """Whether the service is a job, whose tasks a drain would interrupt for good."""
     runs_once = value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
     is_own = RUN_LABEL in service.labels or PROBE_LABEL in service.labels
@@ -119,11 +119,13 @@ def jobs_on(node: Node, swarm: SwarmData, until_s: float = math.inf, down: Colle
     Runs that were created after the wall time `until_s` are left out.
     """
     clients = {service.id for service in _clients(swarm, down)}
-    jobs = {service.id: service.name for service in swarm.services if ends(service)}
+    jobs = {service.id: service.name for service in swarm.services if is_finite_job(service)}
     tasks = (t for t in swarm.tasks if t.service_id in jobs)
     tasks = (t for t in tasks if t.node_id == node.id or (t.run and t.service_id in clients))
     tasks = (t for t in tasks if t.created_s <= until_s or not t.run)
-    return sorted({t.run or jobs[t.service_id] for t in tasks if t.desired_state in LIVE and t.state in ALIVE})
+    return sorted(
+        {t.run or jobs[t.service_id] for t in tasks if t.desired_state in WANTED_STATES and t.state in ALIVE_STATES}
+    )
 
 
 def dependants(node: Node, swarm: SwarmData, down: Collection[str]) -> set[str]:
@@ -145,7 +147,7 @@ def short_services(swarm: SwarmData) -> dict[str, str]:
     """The names of the services that lack a replica, by ID. Replicas that may complete count until they have."""
     up = {node.id for node in swarm.nodes if node.state != "down"}
     running = {(t.service_id, t.slot or t.node_id) for t in swarm.tasks if t.runs and t.node_id in up}
-    coming = (t for t in swarm.tasks if t.desired_state in LIVE and t.state != "complete")
+    coming = (t for t in swarm.tasks if t.desired_state in WANTED_STATES and t.state != "complete")
     starting = {t.service_id for t in coming if (t.service_id, t.slot or t.node_id) not in running}
     counts = Counter(id for id, _ in running)
     scheduler = Scheduler(swarm.nodes, swarm.services, ())
@@ -157,7 +159,7 @@ def short_services(swarm: SwarmData) -> dict[str, str]:
             return any((service.id, node.id) not in running for node in scheduler.fitting(service)[0])
         return counts[service.id] < number_at(service.spec, "Mode", "Replicated", "Replicas")
 
-    return {service.id: service.name for service in swarm.services if not ends(service) and is_short(service)}
+    return {service.id: service.name for service in swarm.services if not is_finite_job(service) and is_short(service)}
 
 
 def version_warning(names: Sequence[str], before: str, after: str, *, is_past: bool = False) -> str:
@@ -172,7 +174,7 @@ def version_warning(names: Sequence[str], before: str, after: str, *, is_past: b
     return f"{change}, another major version. Read its release notes" if old != new else ""
 
 
-def avoidance(outages: Sequence[Outage], *, are_allowed: bool) -> str:
+def skip_reason(outages: Sequence[Outage], *, are_allowed: bool) -> str:
     """Why a scheduled round skips a node with these outages, or ""."""
     if strays := [str(outage) for outage in outages if outage.leaves_data]:
         return f"a service would leave its data behind ({'; '.join(strays)})"

@@ -97,7 +97,7 @@ def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Se
     outages = checks.outages_of(node, survey.swarm, effects)
     why = left_out(node, survey)
     if request.group:
-        why = why or survey.faults.get(node.id, "") or checks.avoidance(outages, are_allowed=request.force)
+        why = why or survey.faults.get(node.id, "") or checks.skip_reason(outages, are_allowed=request.force)
     if why:
         return replace(planned, state=NodeProgress.SKIPPED, note=why)
     if node.availability == "drain" and not is_maintained(node):
@@ -109,7 +109,7 @@ def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Se
 def _after_drain(node: Node, swarm: SwarmData) -> Sequence[Task]:
     """The tasks once the node is back. Replicas that have moved share a later node, and may stop together there."""
     scheduler = Scheduler([peer for peer in swarm.nodes if peer.id != node.id], swarm.services, swarm.tasks)
-    services = {service.id: service for service in swarm.services if not checks.ends(service)}
+    services = {service.id: service for service in swarm.services if not checks.is_finite_job(service)}
     counts = Counter((task.service_id, task.node_id) for task in swarm.tasks)
     tasks = []
     for task in swarm.tasks:

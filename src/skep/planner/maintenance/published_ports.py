@@ -11,7 +11,7 @@ from skep.model.json import list_at, number_at, object_at
 from skep.model.maintenance import PublishedPort
 from skep.model.nodes import serves
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.checks import ends
+from skep.planner.maintenance.checks import is_finite_job
 from skep.planner.volumes.sites import SwarmData
 
 
@@ -66,7 +66,7 @@ def _published(swarm: SwarmData) -> Iterator[PublishedPort]:
     A service without a running task has no ports: a user or a backup may have stopped it.
     """
     up = [node.id for node in swarm.nodes if serves(node)]
-    services = {service.id: service for service in swarm.services if not ends(service)}
+    services = {service.id: service for service in swarm.services if not is_finite_job(service)}
     tasks = [task for task in swarm.tasks if task.runs and task.node_id in up and task.service_id in services]
     for service in (services[id] for id in sorted({task.service_id for task in tasks})):
         for number in service.mesh_ports:

@@ -37,7 +37,7 @@ def with_due(document: Maintenance, due: Due) -> Maintenance:
     return replace(document, dues=(*(other for other in document.dues if other.group != due.group), due))
 
 
-def passed_over(group: str, due_s: float, why: str, now_s: float) -> Due:
+def skipped_due_time(group: str, due_s: float, why: str, now_s: float) -> Due:
     """A due time that gets no round."""
     return Due(group, due_s, shortfall=f"the round of {time_text(due_s)} has not started: {why}", noted_s=now_s)
 

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator
 from skep.model.engine import Service
 from skep.model.json import list_at, number_at
 from skep.model.maintenance import Move
-from skep.model.service_drain import is_paced, is_settled, may_go_first, nodes_left, written_mounts
+from skep.model.service_drain import excluded_nodes, is_paced, is_settled, may_start_first, written_mounts
 from skep.model.service_update import may_complete, with_earlier_login
 from skep.planner.explain.scheduler import Scheduler
-from skep.planner.maintenance.checks import ends, short_services
+from skep.planner.maintenance.checks import is_finite_job, short_services
 from skep.planner.render.constraints import is_open
 from skep.planner.volumes.sites import SwarmData
 
@@ -30,9 +30,11 @@ def _may_move(service: Service, swarm: SwarmData) -> bool:
     has_spare = is_paced(service) and number_at(service.spec, "Mode", "Replicated", "Replicas") > 1
     tasks = swarm.tasks_of(service)
     return (
-        (may_go_first(service) or has_spare)
+        (may_start_first(service) or has_spare)
         and is_settled(service)
-        and not (written_mounts(service) or nodes_left(service.spec) or ends(service) or may_complete(service))
+        and not (
+            written_mounts(service) or excluded_nodes(service.spec) or is_finite_job(service) or may_complete(service)
+        )
         and not list_at(service.spec, "TaskTemplate", "Placement", "Preferences")
         and not with_earlier_login(service, tasks)
         and all(task.runs and task.template in ("", service.template) for task in tasks)

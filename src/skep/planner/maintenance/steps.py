@@ -31,7 +31,7 @@ from skep.model.maintenance import (
     Visit,
 )
 from skep.model.nodes import drain_of, is_maintained, serves
-from skep.model.service_drain import nodes_left
+from skep.model.service_drain import excluded_nodes
 from skep.model.urls import UrlState, UrlView
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance import checks, published_ports, spreading
@@ -387,7 +387,7 @@ def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage], now_
     An outage that the plan did not have may pass: a replica may be about to start.
     """
     round = stored.round
-    if round.group and (note := checks.avoidance(outages, are_allowed=round.force)):
+    if round.group and (note := checks.skip_reason(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
     harm = "; ".join(
@@ -774,7 +774,7 @@ def _move(stored: StoredRound, facts: RoundFacts) -> Next:
         return _missing(move.source, after)
     if not move.is_over:
         return _follow_move(stored, facts, swarm, move, node)
-    if checks.is_paused(node) or any(node.id in nodes_left(service.spec) for service in swarm.services):
+    if checks.is_paused(node) or any(node.id in excluded_nodes(service.spec) for service in swarm.services):
         return Wait(_moving(move), GRACE_S, Act.END_MOVE)
     return stopped(after, move.failure, facts.now_s) if move.failure else after
 
@@ -799,7 +799,7 @@ def _follow_move(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, move:
         unmoved = stored.unmoved if spreading.has_arrived(move, swarm) else moved.unmoved
         return Wait(_moving(move), MONITOR_S, then=replace(moved, unmoved=unmoved))
     late = f"no replica of {move.service} has moved off node {move.source} within {duration_text(REPLICAS_S)}"
-    act = None if node.id in nodes_left(service.spec) else Act.MOVE
+    act = None if node.id in excluded_nodes(service.spec) else Act.MOVE
     return Wait(_moving(move), REPLICAS_S, act, then=over(late))
 
 

@@ -34,7 +34,7 @@ def is_met(constraint: str, value: str | None) -> bool:
 
 def may_run(spec: WorkloadSpec, node: Node) -> bool:
     """Whether a global service is sure to get a task on this node; False if a constraint cannot be evaluated."""
-    return is_open(node) and all(holds(constraint, node) for constraint in spec.constraints)
+    return is_open(node) and all(node_meets(constraint, node) for constraint in spec.constraints)
 
 
 def is_open(node: Node) -> bool:
@@ -42,7 +42,7 @@ def is_open(node: Node) -> bool:
     return node.state != "down" and node.availability == "active"
 
 
-def holds(constraint: str, node: Node) -> bool:
+def node_meets(constraint: str, node: Node) -> bool:
     """Whether the node meets the constraint; False if it cannot be evaluated."""
     key, _, _ = constraint_parts(constraint)
     facts = {
@@ -75,7 +75,7 @@ def explain_unmet(constraints: Iterable[str], nodes: Iterable[Node]) -> str:
     """Name the constraints that exclude all available nodes, if any do."""
     checked = list(constraints)
     available = list(filter(is_open, nodes))
-    if not checked or any(all(holds(constraint, node) for constraint in checked) for node in available):
+    if not checked or any(all(node_meets(constraint, node) for constraint in checked) for node in available):
         return ""
-    unmet = [constraint for constraint in checked if not any(holds(constraint, node) for node in available)]
+    unmet = [constraint for constraint in checked if not any(node_meets(constraint, node) for node in available)]
     return f"no available node meets {' or '.join(unmet) or ' and '.join(checked)}"

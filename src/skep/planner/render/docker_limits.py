@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from skep.model.cron_labels import ENABLE, TRUE
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import Fault
-from skep.model.placeholders import OF_NODES, asked_for, templated_fields
+from skep.model.placeholders import OF_NODES, placeholders_in, templated_fields
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.render.constraints import constraint_parts
 
@@ -115,7 +115,7 @@ def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
     Node placeholders cannot be filled before the manager has chosen a node.
     """
     for path, text in templated_fields(spec):
-        for name in sorted(asked_for(text) & OF_NODES):
+        for name in sorted(placeholders_in(text) & OF_NODES):
             yield Fault(f"{{{{.{name}}}}} is not supported on a classic Swarm: its manager chooses the node", path)
 
 

@@ -367,7 +367,9 @@ def serves(spec: WorkloadSpec) -> bool:
 
 def clash_of(spec: WorkloadSpec) -> str:
     """Why a replica cannot run beside its replacement, to follow "both would". Empty if it can."""
-    numbered = any(placeholders.NUMBER in placeholders.asked_for(m.source) and not m.read_only for m in spec.mounts)
+    numbered = any(
+        placeholders.NUMBER in placeholders.placeholders_in(m.source) and not m.read_only for m in spec.mounts
+    )
     if numbered or (spec.count == 1 and writes_to_data(spec)):
         return "write to the same data"
     return "listen on the same ports of the host" if "host" in spec.networks else ""

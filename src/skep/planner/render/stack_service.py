@@ -13,14 +13,14 @@ from skep.model.engine import Node, PinnedImage, Service, is_global, is_job
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
-from skep.model.service_drain import nodes_left, returned
+from skep.model.service_drain import excluded_nodes, with_nodes_allowed
 from skep.model.service_stop import without_stop
 from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL, LeftField, StackOrigin
 from skep.model.views import FieldView
 from skep.model.volumes import without_pins
-from skep.planner.render.constraints import holds
+from skep.planner.render.constraints import node_meets
 from skep.planner.render.left_fields import with_left
 from skep.planner.render.service_spec import NANOSECONDS, RATIO_DIGITS, RESTART_LABEL, Names, image_of, is_empty
 
@@ -324,12 +324,12 @@ def service_change(
     `left` are the fields that keep their live values.
     """
     body = origin_of(spec).body
-    current = without_pins(returned(live.spec, nodes_left(live.spec)))
+    current = without_pins(with_nodes_allowed(live.spec, excluded_nodes(live.spec)))
     desired = desired_spec(spec, image or running_image(current, body) or PinnedImage(image_of(body)))
     changed = differences(current, with_left(desired, current, left), networks, api_version)
     old = set(map(str, list_at(current, *_PLACEMENT, "Constraints")))
     new = set(map(str, list_at(desired, *_PLACEMENT, "Constraints")))
-    moves = any(nodes is None or not all(holds(constraint, node) for node in nodes) for constraint in new - old)
+    moves = any(nodes is None or not all(node_meets(constraint, node) for node in nodes) for constraint in new - old)
     return ServiceChange(
         fields=field_views(changed),
         restarts=moves or any(difference.replaces_tasks or is_job(desired) for difference in changed),

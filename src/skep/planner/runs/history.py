@@ -94,7 +94,7 @@ def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
     return replace(runs, runs=tuple(moved), last_due_s=last_due_s, suspended_s=suspended_s)
 
 
-def crowding(runs: StoredRuns) -> str:
+def limit_refusal(runs: StoredRuns) -> str:
     """Why the workload can have no further run, or ""."""
     is_full = sum(stored.run.state.is_active for stored in runs.runs) >= ACTIVE_MAX
     return f"{ACTIVE_MAX} runs of {runs.workload} are active, which is the limit" if is_full else ""
@@ -125,7 +125,7 @@ def surplus(runs: StoredRuns) -> dict[str, float]:
     return found
 
 
-def standing_failure(runs: Iterable[Run]) -> Run | None:
+def unresolved_failure(runs: Iterable[Run]) -> Run | None:
     """The failed run of the workload's own command that no success has followed."""
     results = [run for run in runs if not run.program and run.state in (RunState.SUCCEEDED, RunState.FAILED)]
     last = max(results, key=lambda run: run.result_s, default=None)

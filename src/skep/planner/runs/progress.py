@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.model.durations import duration_text
-from skep.model.engine import LIVE, Container, Node, Service, Task
+from skep.model.engine import WANTED_STATES, Container, Node, Service, Task
 from skep.model.images import unaliased
 from skep.model.json import number_at
 from skep.model.phrases import OUT_OF_MEMORY
@@ -82,7 +82,7 @@ def _task_end(task: Task, node: Node | None, name: str) -> Verdict | None:
         return failure(RunFailure.NOT_STARTED, task.error)
     if task.node_id and (node is None or node.state == "down"):
         return failure(RunFailure.NODE_DOWN, f"node {name} {'is down' if node else 'has left the Swarm'}")
-    if task.state in ("failed", "rejected", "shutdown", "orphaned") or task.desired_state not in LIVE:
+    if task.state in ("failed", "rejected", "shutdown", "orphaned") or task.desired_state not in WANTED_STATES:
         is_drained = node is not None and node.availability == "drain"
         why = f"node {name} was drained" if is_drained else task.error or "Swarm stopped its container"
         return failure(RunFailure.INTERRUPTED, why)

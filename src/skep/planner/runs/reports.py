@@ -12,7 +12,7 @@ from skep.model.runs import Run, RunFailure, RunHistory, RunState
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
 from skep.planner.overdue import Recurrence, overdue_s
-from skep.planner.runs.history import standing_failure
+from skep.planner.runs.history import unresolved_failure
 from skep.planner.schedules import LATE_MAX_S
 
 HIDDEN = "(hidden)"
@@ -46,7 +46,7 @@ def end_event(run: Run) -> tuple[str, str]:
 
 def run_problem(runs: Iterable[Run]) -> ProblemView | None:
     """The problem of a scheduled workload whose last result is a failure."""
-    if (run := standing_failure(runs)) is None:
+    if (run := unresolved_failure(runs)) is None:
         return None
     problem = _problem(run.workload, run.cluster, "RunFailed", "its last run failed", run.result_s)
     command = f"skep job logs {run.workload} --failed" if run.started_s else problem.command

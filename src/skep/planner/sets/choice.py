@@ -19,7 +19,7 @@ def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
 
 def newest_set(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> BackupSet | None:
     """The newest whole set, up to `at_s` if given. Those of an earlier Swarm count only if this one has none."""
-    whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and is_by(backup, at_s)]
+    whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and is_taken_by(backup, at_s)]
     of_this_swarm = [backup for backup in whole if backup.origin == listing.origin]
     candidates = of_this_swarm or whole
     return candidates[-1] if candidates else None
@@ -39,7 +39,7 @@ def chosen_set(
             raise NotFoundError(f"{missing}: see `skep stack backups {stack}`")
         return _require_whole(named[0])
     own = sets_of(listing, cluster, stack)
-    if in_time := [backup for backup in own if is_by(backup, at_s)]:
+    if in_time := [backup for backup in own if is_taken_by(backup, at_s)]:
         return _require_whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
     if own:
         raise NotFoundError(f"{missing} up to {time_text(at_s)}. The oldest is of {time_text(own[0].time_s)}")
@@ -51,7 +51,7 @@ def chosen_set(
 
 def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_rebuild: bool = False) -> list[str]:
     """Warnings for a set that was not chosen by its ID: newer broken ones, and the last of each earlier Swarm."""
-    others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if is_by(backup, at_s)]
+    others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if is_taken_by(backup, at_s)]
     broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
     if listing.unread:
         broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
@@ -65,7 +65,7 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
     ]
 
 
-def is_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
+def is_taken_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
     """Whether it was taken up to the wall time `at_s`, or that is 0. Users give whole seconds, so fractions are cut."""
     return not at_s or int(backup.time_s) <= at_s
 

@@ -29,7 +29,7 @@ _HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)
 
 
 @dataclass(frozen=True, slots=True)
-class Holdings:
+class ClusterContents:
     """The contents of one cluster.
 
     stacks: those that are deployed again. `workloads` are their services, and any workloads without a stack.
@@ -49,7 +49,7 @@ class Holdings:
     pins: Mapping[str, Pin] = field(default_factory=dict)
 
 
-def gaps(contents: Holdings) -> tuple[Gap, ...]:
+def gaps(contents: ClusterContents) -> tuple[Gap, ...]:
     """Each gap once, the worst kinds first."""
     users: defaultdict[Gap, set[str]] = defaultdict(set)
     for gap, service in (*_mounts(contents), *_objects(contents), *_images(contents)):
@@ -59,7 +59,7 @@ def gaps(contents: Holdings) -> tuple[Gap, ...]:
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
 
 
-def destinations(contents: Holdings) -> dict[str, str]:
+def destinations(contents: ClusterContents) -> dict[str, str]:
     """The repository of each volume that has a policy: its own, or that of its stack."""
     found = {volume: policy.to for volume, policy in backup_policies(contents.workloads).items()}
     for stack in contents.stacks:
@@ -69,7 +69,7 @@ def destinations(contents: Holdings) -> dict[str, str]:
     return found
 
 
-def _mounts(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+def _mounts(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     """The volumes and host paths without a backup, each with a service that mounts it."""
     covered = destinations(contents)
     memberships = (members_of(stack.name, None, contents.workloads, contents.pins) for stack in contents.stacks)
@@ -99,7 +99,7 @@ def _uncovered(mount: Mount, reason: Exclusion | None) -> Gap:
     return Gap(GapKind.VOLUME, mount.source or mount.target, reason.text, "skep copies only volumes that it can pin")
 
 
-def _objects(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+def _objects(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     """The external networks, configs and secrets that no stack of the folder creates, each with a service."""
     stacks = [stack for stack in contents.stacks if stack.key not in contents.foreign]
     supplied = _BUILT_IN.union(*(declared(stack.contents) for stack in stacks))
@@ -111,7 +111,7 @@ def _objects(contents: Holdings) -> Iterator[tuple[Gap, str]]:
                 yield gap, f"{stack.name}_{service.name}"
 
 
-def _images(contents: Holdings) -> Iterator[tuple[Gap, str]]:
+def _images(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     """The images that exist only inside the cluster, each with a service."""
     advice = "push it to a registry outside the cluster"
     for workload in contents.workloads:
@@ -121,7 +121,7 @@ def _images(contents: Holdings) -> Iterator[tuple[Gap, str]]:
             yield Gap(GapKind.IMAGE, workload.image, "no registry is known to have it", advice), workload.name
 
 
-def _repositories(contents: Holdings) -> Iterator[Gap]:
+def _repositories(contents: ClusterContents) -> Iterator[Gap]:
     """The repositories that lie inside the cluster. One that no policy names, such as one for moves, does not count."""
     used = {*destinations(contents).values()}
     for repository in contents.repositories:

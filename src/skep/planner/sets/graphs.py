@@ -133,7 +133,7 @@ def is_in_place(stored: StoredStackTransfer, step: StoredStep) -> bool:
     return stored.transfer.kind is StackTransferKind.RESTORE and item is not None and item.loads_in_place
 
 
-def writers(stored: StoredStackTransfer) -> list[StoredStep]:
+def copies_on_real_volumes(stored: StoredStackTransfer) -> list[StoredStep]:
     """The COPY steps that may have started a container on a real volume."""
     copies = (step for step in stored.steps if step.kind is StackStep.COPY and step.state not in ("waiting", "skipped"))
     return [step for step in copies if is_in_place(stored, step)]

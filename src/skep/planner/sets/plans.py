@@ -28,7 +28,7 @@ from skep.model.sets import (
 from skep.model.sizes import size_text
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.plans import closed_why
+from skep.planner.backups.plans import why_closed
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.app_requests import next_image
@@ -37,7 +37,7 @@ from skep.planner.sets.graphs import is_in_place, options_of, with_steps
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
-from skep.planner.volumes.pins import linked, unmet
+from skep.planner.volumes.pins import linked, unmet_constraints
 from skep.planner.volumes.sites import site_of
 
 HEADROOM = 1.25
@@ -292,18 +292,18 @@ def drill_placements(
     """
     data = observed.data
     specs = list(observed.stack.services.values())
-    open_nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not closed_why(node)]
+    open_nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not why_closed(node)]
 
     def suited_nodes(volume: str) -> list[Node]:
         if node_id:
             return [node for node in open_nodes if node.id == node_id]
         volumes, sharers = linked(volume, specs)
         homes = [home for name in sorted(volumes) if (home := site_of(data, name).node) and home in open_nodes]
-        return [*homes, *(node for node in open_nodes if not any(unmet(spec, node) for spec in sharers))]
+        return [*homes, *(node for node in open_nodes if not any(unmet_constraints(spec, node) for spec in sharers))]
 
     choices = [(item, suited_nodes(item.volume)) for item in items]
-    if (named := data.node(node_id)) and closed_why(named):
-        raise RefusedError(f"node {named.name} {closed_why(named)}")
+    if (named := data.node(node_id)) and why_closed(named):
+        raise RefusedError(f"node {named.name} {why_closed(named)}")
     if unplaceable := [item.volume for item, nodes in choices if not nodes]:
         raise RefusedError(f"no node that takes jobs suits the services of {listing(unplaceable)}. Add --node")
 

@@ -14,10 +14,10 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
+from skep.planner.backups.dependency_order import dependants_of, graph_of
 from skep.planner.backups.members import Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
 from skep.planner.backups.stack_volumes import stop_notes
-from skep.planner.backups.turns import dependants_of, graph_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
 from skep.planner.volumes.checks import writer_of
@@ -89,7 +89,7 @@ def _dumped(spec: WorkloadSpec) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class SetPromise:
+class PolicyEffects:
     """The effects of a stack's policy. A plan describes them when they change.
 
     stops: the services that each backup stops.
@@ -102,9 +102,9 @@ class SetPromise:
     unchecked: tuple[str, ...]
 
 
-def promise_of(
+def policy_effects(
     stack: str, contents: StackContents, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
-) -> SetPromise | None:
+) -> PolicyEffects | None:
     """Work out the effects of a stack's policy, or None if it has none. `specs` are all workloads of the cluster."""
     if contents.backup is None:
         return None
@@ -115,10 +115,10 @@ def promise_of(
     stops |= {spec.name for spec in specs if spec.name in dependants and not (spec.restart.once or spec.schedule)}
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     unchecked = tuple(spec.name for spec in commanded if not (spec.health_check and spec.health_check.test))
-    return SetPromise(contents.backup, data, tuple(sorted(stops)), unchecked)
+    return PolicyEffects(contents.backup, data, tuple(sorted(stops)), unchecked)
 
 
-def set_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
+def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
     """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
     policy = effects.policy
     members = effects.data.members
@@ -145,7 +145,7 @@ def set_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None], 
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
 
 
-def _stop_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None]) -> Iterator[str]:
+def _stop_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None]) -> Iterator[str]:
     """Describe the stop of each backup.
 
     A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all.
@@ -160,7 +160,7 @@ def _stop_notes(stack: str, effects: SetPromise, sizes: Mapping[str, int | None]
         yield from (stops, *stop_notes(items, stop_s, len(effects.stops), 0.0))
 
 
-def joining_notes(new: SetPromise, before: Sequence[WorkloadSpec]) -> Iterator[str]:
+def joining_notes(new: PolicyEffects, before: Sequence[WorkloadSpec]) -> Iterator[str]:
     """Warn about the volumes that give up their own policies to join the set.
 
     The backup before a release takes the stack as it runs, so it lacks the volumes that still have a policy.
@@ -183,7 +183,9 @@ def displaced_notes(stacks: Mapping[str, str], after: Sequence[WorkloadSpec], pi
                 yield f"warning: stack {stack} no longer backs up volume {volume}: {outsider.reason.text}"
 
 
-def leaving_notes(stack: str, old: SetPromise, new: SetPromise | None, specs: Sequence[WorkloadSpec]) -> Iterator[str]:
+def leaving_notes(
+    stack: str, old: PolicyEffects, new: PolicyEffects | None, specs: Sequence[WorkloadSpec]
+) -> Iterator[str]:
     """Name what the stack's sets no longer cover."""
     if new is None:
         yield f"stack {stack} is no longer backed up as one. Its sets stay in repository {old.policy.to}"

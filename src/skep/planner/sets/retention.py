@@ -53,7 +53,7 @@ def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: S
     return {transfer.set_id for transfer in (*recent, now.last_good, proof) if transfer}
 
 
-def surplus(listing: Listing, rules: Retention, now_s: float) -> list[str]:
+def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> list[str]:
     """The IDs of the snapshots to forget. Only those of this stack, cluster and Swarm are considered.
 
     Seals come first. So any prefix of the list is safe, and the next retention finds the rest.

@@ -23,7 +23,7 @@ from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
-from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, is_in_place, job_name, writers
+from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import describe_step
 
@@ -45,7 +45,7 @@ class StackTransferFacts:
     now_s: the wall time.
     idle_s: the time since a step began or ended, or a restic job made progress.
     jobs: those of the running steps, by their numbers. None stands for a job that does not exist.
-    `inner`: the transfer of the real volumes, once it has started.
+    `volume_transfer`: the transfer of the real volumes, once it has started.
     observed: the stack and its Swarm. Set only if `needs_observation`, and the stack is not removed.
     other_stack_transfers, all_volume_transfers: those that are active, or have something left to remove.
     is_pruning: the repository's data is being repacked. A job that reads without a lock would take that for damage.
@@ -57,7 +57,7 @@ class StackTransferFacts:
     now_s: float = 0.0
     idle_s: float = 0.0
     jobs: Mapping[int, JobState | None] = field(default_factory=dict)
-    inner: StoredTransfer | None = None
+    volume_transfer: StoredTransfer | None = None
     observed: StackObservation | None = None
     is_stack_removed: bool = False
     other_stack_transfers: Sequence[StoredStackTransfer] = ()
@@ -84,7 +84,7 @@ def needs_observation(stored: StoredStackTransfer, facts: StackTransferFacts) ->
     kinds = {step.kind for step in stored.running}
     is_between_jobs = any(job is None or job.outcome for job in facts.jobs.values())
     if stored.transfer.kind is RESTORE or StackStep.VOLUMES in kinds:
-        return is_between_jobs and facts.inner is None
+        return is_between_jobs and facts.volume_transfer is None
     return is_between_jobs and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
 
 
@@ -95,7 +95,7 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
     """
     if _is_outdated(stored, facts):
         return abandoned(stored, WENT_BACK, facts.now_s)
-    if facts.is_stack_removed and _needs_stack(stored, facts.inner):
+    if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     waits = []
     for step in stored.running:
@@ -119,8 +119,8 @@ def _is_outdated(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool
 
     Each restore notes its time in node labels, the marks. These then show more progress than the stored state.
     """
-    if facts.inner:
-        return facts.inner.is_outdated
+    if facts.volume_transfer:
+        return facts.volume_transfer.is_outdated
     observed = facts.observed if stored.transfer.kind is RESTORE else None
     return observed is not None and observed.has_marks_after(stored.items_by_volume, stored.transfer.created_s)
 
@@ -136,8 +136,8 @@ def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTran
     # The first two cases need only the store, so they advance even while the cluster cannot be observed.
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
-    if step.kind is StackStep.VOLUMES and facts.inner:
-        return _follow_volume_transfer(stored, step, facts.inner)
+    if step.kind is StackStep.VOLUMES and facts.volume_transfer:
+        return _follow_volume_transfer(stored, step, facts.volume_transfer)
     if facts.error:
         return Wait(facts.error, STALL_S)
     without_job = {StackStep.QUEUED: _begin, StackStep.VOLUMES: _before_volume_transfer, StackStep.CLEAN: _clean}
@@ -182,7 +182,7 @@ def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransf
     """Whether a step must not start yet, although its predecessors are done."""
     if step.kind is StackStep.COPY and is_in_place(stored, step):
         # The copy writes a real volume, which must first be marked as partial.
-        return not (facts.inner and facts.inner.may_load)
+        return not (facts.volume_transfer and facts.volume_transfer.may_load)
     if step.kind is StackStep.INIT:
         # Two jobs that create a repository at once can damage it, and any volume transfer may create it.
         repository = stored.transfer.repository
@@ -250,7 +250,7 @@ def _step_failed(
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
     """Wait until the volume transfer has rolled back, and add to a restore's error how the volumes are left."""
-    volume_transfer = facts.inner
+    volume_transfer = facts.volume_transfer
     if volume_transfer and volume_transfer.transfer.is_active:
         return Wait(volume_transfer.transfer.message)
     error = stored.transfer.error
@@ -354,7 +354,7 @@ def _wait_for_earlier_copy(stored: StoredStackTransfer, others: Sequence[StoredS
     targets = {(part.volume, part.node_id) for part in stored.transfer.parts}
     given_up = (other for other in others if other.outcome)
     for other in given_up:
-        for step in writers(other):
+        for step in copies_on_real_volumes(other):
             if (step.volume, step.node) in targets:
                 return Wait(f"waiting until job {job_name(other, step)} has certainly ended", END_S)
     return None

@@ -12,11 +12,11 @@ from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled, is_updating
-from skep.model.service_update import STORED_LOGIN, guarded
+from skep.model.service_update import STORED_LOGIN, safe_update
 from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, with_pins, without_pins
-from skep.planner.render.constraints import holds
-from skep.planner.volumes.pins import Newcomer, VolumePresence, first_node, linked, pinned_by, unmet
+from skep.planner.render.constraints import node_meets
+from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked, pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of, successor
 
 
@@ -42,7 +42,7 @@ def survey_of(data: SwarmData, specs: Sequence[WorkloadSpec], sites: Sequence[Vo
     return VolumeSurvey(data, specs, dict(sorted(found.items())))
 
 
-def together(survey: VolumeSurvey, volume: str) -> list[str]:
+def volumes_sharing_node(survey: VolumeSurvey, volume: str) -> list[str]:
     """The volume, and then those that must share its node. Services that skep does not manage link them too."""
     volumes: set[str] = set()
     more = {volume}
@@ -116,12 +116,12 @@ def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> 
         raise RefusedError(two_copies(site))
     if site.state is VolumeState.REMOTE:
         raise RefusedError(f"volume {volume} is mounted by {', '.join(site.services)}, and is not on a node's disk")
-    volumes = together(survey, volume)
+    volumes = volumes_sharing_node(survey, volume)
     taken = {*seen.has, *seen.errors, *([site.pin.node_id] if site.pin else [])}
     nodes = [node for node in data.nodes if node.id not in taken and not excluded(survey, volumes, node)]
     service: JsonObject = next((without_pins(user.spec) for user in data.users(volume)), {})
     found = first_node(
-        Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), VolumePresence()
+        UnplacedVolume(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), VolumePresence()
     )
     if not isinstance(found, Node):
         raise RefusedError(
@@ -219,7 +219,7 @@ def would_rerun(data: SwarmData, service: Service, volumes: Sequence[str]) -> bo
     """Whether the constraints of these volumes would run a job again."""
     spec = with_pins(service.spec, volumes)
     tasks = data.tasks_of(service)
-    return guarded(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
+    return safe_update(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
 
 
 def require_settled(service: Service) -> None:
@@ -280,10 +280,10 @@ def excluded(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> dict[s
     """The services of these volumes whose own constraints exclude the node, with those constraints."""
     names = {name for volume in volumes for name in survey.site(volume).services}
     found = {service.name: _unmet(service, node) for service in survey.data.services if service.name in names}
-    found |= {spec.name: unmet(spec, node) for spec in survey.specs if spec.name in names}
+    found |= {spec.name: unmet_constraints(spec, node) for spec in survey.specs if spec.name in names}
     return {name: ", ".join(constraints) for name, constraints in found.items() if constraints}
 
 
 def _unmet(service: Service, node: Node) -> list[str]:
     constraints = map(str, list_at(without_pins(service.spec), "TaskTemplate", "Placement", "Constraints"))
-    return [constraint for constraint in constraints if not holds(constraint, node)]
+    return [constraint for constraint in constraints if not node_meets(constraint, node)]

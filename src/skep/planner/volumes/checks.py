@@ -15,7 +15,7 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.render.constraints import constraint_parts
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import replicas_of
-from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet
+from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet_constraints
 
 NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
 """Host paths that containers mount to talk to their node."""
@@ -161,7 +161,9 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
         known = before.constraints if before and volume in kept_volumes(before) else ()
         follows = spec.name in site.services if spec.count > 1 else spec.name not in site.unpinned
         is_bound = volume in pinned_by(spec) or (site.pin.labelled and spec.mode == "replicated" and follows)
-        if is_bound and (new := [constraint for constraint in unmet(spec, site.node) if constraint not in known]):
+        if is_bound and (
+            new := [constraint for constraint in unmet_constraints(spec, site.node) if constraint not in known]
+        ):
             yield f"{excluded(site, new)}. Change the constraint, or first {start_empty(volume)}"
 
 

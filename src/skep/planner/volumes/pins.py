@@ -6,7 +6,7 @@ A pin is a label on the volume's node, and a constraint on that label in each se
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.engine import LIVE, Node, Service, Task, is_global
+from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at
 from skep.model.nodes import is_maintained
@@ -25,7 +25,7 @@ from skep.model.volumes import (
 )
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
-from skep.planner.render.constraints import holds
+from skep.planner.render.constraints import node_meets
 from skep.planner.volumes.sites import SwarmData
 
 # --- Constraints
@@ -95,9 +95,9 @@ def linked(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[frozenset[str], 
     return frozenset(volumes), sharers
 
 
-def unmet(spec: WorkloadSpec, node: Node) -> list[str]:
+def unmet_constraints(spec: WorkloadSpec, node: Node) -> list[str]:
     """The workload's constraints that exclude the node."""
-    return [constraint for constraint in spec.constraints if not holds(constraint, node)]
+    return [constraint for constraint in spec.constraints if not node_meets(constraint, node)]
 
 
 # --- The node of a volume that has no pin
@@ -118,7 +118,7 @@ class VolumePresence:
 
 
 @dataclass(frozen=True, slots=True)
-class Newcomer:
+class UnplacedVolume:
     """A volume that a service is about to mount.
 
     service: the spec that is about to be sent.
@@ -134,12 +134,12 @@ class Newcomer:
     was_deployed: bool
 
 
-def first_node(new: Newcomer, data: SwarmData, seen: VolumePresence) -> Node | VolumeTrouble:
+def first_node(new: UnplacedVolume, data: SwarmData, seen: VolumePresence) -> Node | VolumeTrouble:
     """Choose the node of a volume without a pin: the one that has it already, or else the best one for it.
 
     Rather than guess about existing data, this returns the trouble with which its service waits.
     """
-    allowed = [node for node in data.nodes if not any(unmet(spec, node) for spec in new.sharers)]
+    allowed = [node for node in data.nodes if not any(unmet_constraints(spec, node) for spec in new.sharers)]
     allowed = [node for node in allowed if all(node.id == other for other in new.beside)]
     holders = [node for node in data.nodes if node.id in seen.has]
     unasked = [node for node in allowed if node.id not in seen.has | seen.lacks]
@@ -162,7 +162,7 @@ def first_node(new: Newcomer, data: SwarmData, seen: VolumePresence) -> Node | V
     return _best_node(new, data, allowed)
 
 
-def _best_node(new: Newcomer, data: SwarmData, allowed: Sequence[Node]) -> Node | VolumeTrouble:
+def _best_node(new: UnplacedVolume, data: SwarmData, allowed: Sequence[Node]) -> Node | VolumeTrouble:
     """Choose the fitting node with the fewest volumes. They are spread, because their services cannot move later."""
     name = str(new.service.get("Name"))
     service = Service("", 0, name, {}, new.service, "", "", 0.0)
@@ -200,7 +200,7 @@ def service_pins(
     spec: WorkloadSpec, live: Service | None, tasks: Sequence[Task], sites: Sequence[VolumeSite], node_count: int
 ) -> ServicePins:
     """The pins of a workload's service, given the sites of its volumes. Its status shows only the worst trouble."""
-    has_unplaced_task = any(task.desired_state in LIVE and not task.node_id for task in tasks)
+    has_unplaced_task = any(task.desired_state in WANTED_STATES and not task.node_id for task in tasks)
     is_waiting = (live is None and spec.count > 0) or has_unplaced_task
     constrained = pins_of(live.spec) if live else ()
     due = [site for site in sites if _is_due(site) and not (live and _stays_apart(spec, site, constrained))]
@@ -233,7 +233,9 @@ def _is_due(site: VolumeSite) -> bool:
 
 def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
     """Whether a service that only shares the volume has always run elsewhere, so that a pin would stop it for good."""
-    return site.volume not in (*pinned_by(spec), *constrained) and bool(site.node and unmet(spec, site.node))
+    return site.volume not in (*pinned_by(spec), *constrained) and bool(
+        site.node and unmet_constraints(spec, site.node)
+    )
 
 
 def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:
@@ -245,7 +247,7 @@ def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_b
     """Why the workload's spec must not be sent."""
     if live is None and site.state is VolumeState.LEFT_BEHIND and site.volume in pinned_by(spec):
         return waiting(_left_behind(spec, site).cause, _left_behind(spec, site).advice)
-    if is_bound and site.node and site.volume in pinned_by(spec) and (excluding := unmet(spec, site.node)):
+    if is_bound and site.node and site.volume in pinned_by(spec) and (excluding := unmet_constraints(spec, site.node)):
         return waiting(excluded(site, excluding), f"Change the constraint, or {start_empty(site.volume)}.")
     return None
 

@@ -13,18 +13,20 @@ _REMEDY = "To apply this, give the volume another name and copy any data"
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class VolumeSettings:
     """The part of a volume that is fixed at its creation."""
 
     driver: str = "local"
     options: Pairs = ()
 
 
-def _settings(driver: str, options: Mapping[str, object]) -> Settings:
-    return Settings(driver.removesuffix(":latest") or "local", tuple(sorted((k, str(v)) for k, v in options.items())))
+def _settings(driver: str, options: Mapping[str, object]) -> VolumeSettings:
+    return VolumeSettings(
+        driver.removesuffix(":latest") or "local", tuple(sorted((k, str(v)) for k, v in options.items()))
+    )
 
 
-def declared_volumes(services: Iterable[JsonObject]) -> dict[str, Settings]:
+def declared_volumes(services: Iterable[JsonObject]) -> dict[str, VolumeSettings]:
     """The named volumes of service specs. An external one lacks the stack's label, and is left out."""
     found = {}
     for mount in (entry for spec in services for entry in list_at(spec, "TaskTemplate", "ContainerSpec", "Mounts")):
@@ -34,7 +36,9 @@ def declared_volumes(services: Iterable[JsonObject]) -> dict[str, Settings]:
     return found
 
 
-def volume_change(name: str, wanted: Settings, copies: Mapping[str, Volume], *, unsure: bool) -> ObjectPlanView | None:
+def volume_change(
+    name: str, wanted: VolumeSettings, copies: Mapping[str, Volume], *, unsure: bool
+) -> ObjectPlanView | None:
     """The plan's entry for a volume whose settings differ from the wanted ones, or None.
 
     copies: the existing volumes of this name, by node.
@@ -53,7 +57,7 @@ def volume_change(name: str, wanted: Settings, copies: Mapping[str, Volume], *, 
     return None
 
 
-def _differences(volume: Volume, wanted: Settings) -> Iterator[FieldView]:
+def _differences(volume: Volume, wanted: VolumeSettings) -> Iterator[FieldView]:
     """The settings that differ. The values of options stay hidden, because they may hold a password."""
     live = _settings(volume.driver, volume.options)
     if live.driver != wanted.driver:

@@ -7,7 +7,7 @@ the store: a node's label comes first, then the stored pin, then the node of the
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.engine import WANTED_STATES, Node, Service, Task
 from skep.model.nodes import address_of
 from skep.model.volumes import Pin, VolumeSite, VolumeState, is_closed, is_single, local_volumes, pins_of, volumes_on
 
@@ -105,7 +105,7 @@ def _last_node(data: SwarmData, service: Service) -> Node | None:
     if len({task.slot for task in tasks if task.runs}) > 1:
         return None
     started = [task for task in tasks if task.state in ("running", "complete") or task.container_id]
-    started = started or [task for task in tasks if task.node_id and task.desired_state in LIVE]
+    started = started or [task for task in tasks if task.node_id and task.desired_state in WANTED_STATES]
     return data.node(max(started, key=lambda task: (task.runs, task.created_s)).node_id) if started else None
 
 
@@ -136,7 +136,7 @@ def must_be_closed(data: SwarmData, volume: str, node: Node) -> bool:
     one, and two database servers cannot see each other across containers.
     """
     tasks = (task for service in data.users(volume) for task in data.tasks_of(service) if task.node_id == node.id)
-    lingers = any(task.state in ("starting", "running") and task.desired_state not in LIVE for task in tasks)
+    lingers = any(task.state in ("starting", "running") and task.desired_state not in WANTED_STATES for task in tasks)
     is_down = node.state == "down"
     if is_closed(node, volume):
         return is_down or lingers  # it opens only once the node is back, and the old container has stopped

@@ -18,7 +18,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.init_scripts import after
 from skep.ports import Advance, DrainRequest, FlavorPlugin, Joins, Plugins, UpdatesInPlace, can
 from skep.specs.schema import Properties
@@ -176,7 +176,7 @@ def _raw(part: PartProperties) -> RawJson:
     return RawJson(part.properties.encode())
 
 
-@recent
+@cache_recent
 def _parse(properties: RawJson, lenient: bool) -> ComboProperties:
     if properties.startswith(b"["):
         properties = RawJson(b'{"Flavors":' + properties + b"}")

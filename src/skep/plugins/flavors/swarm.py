@@ -275,8 +275,8 @@ class SwarmFlavor:
         self._listings[wanted.host, name] = _NodeListing(NodeIndex(nodes), now_s, instances)
         silent = silent_since(nodes, self._silent.get(name, {}), now_s)
         self._silent[name] = silent
-        stillborn = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
-        return list(strays_of(group, instances, nodes, removed=removed, founder=founder, stillborn=stillborn))
+        never_reported = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
+        return list(strays_of(group, instances, nodes, removed=removed, founder=founder, never_reported=never_reported))
 
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance

@@ -109,7 +109,7 @@ def strays_of(
     *,
     removed: bool = False,
     founder: bool = False,
-    stillborn: Collection[str] = (),
+    never_reported: Collection[str] = (),
 ) -> Iterator[InstanceDescription]:
     """Yield the group's nodes that represent none of its machines (semantics.md N6, N19, N20).
 
@@ -117,7 +117,7 @@ def strays_of(
     they are down, after three missed heartbeats. A `removed` group cannot wait, so all its strays are reported.
 
     `founder`: the group initialised the Swarm, so it owns nodes that died before they reported their labels.
-    `stillborn`: the IDs of such nodes that are not managers.
+    `never_reported`: the IDs of such nodes that are not managers.
     """
     owned = list(map(NodeIndex(nodes).of, instances))
     counted = {found[0].id for found in owned if found}
@@ -127,7 +127,7 @@ def strays_of(
             continue
         # Only Raft members have a reachability. A live machine's second node counts once it is unreachable.
         votes = node.reachability == "unreachable" if node.id in others else bool(node.reachability)
-        if removed or votes or node.state == "down" or node.id in stillborn:
+        if removed or votes or node.state == "down" or node.id in never_reported:
             yield InstanceDescription(
                 id=f"{STRAY}{node.id}",
                 logical_id=_logical_id_of(node),

@@ -20,7 +20,7 @@ from skep.model.json import RawJson
 from skep.model.nodes import NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import Role
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
 from skep.specs.endpoints import is_address
 from skep.specs.go_json import Decode, check_types, text, without_nulls
@@ -121,7 +121,7 @@ _TYPES: Mapping[str, Decode] = {"DockerRestartCommand": text, "Type": text}
 _ZEROS = {"EngineLabels": RawJson(b'""'), "Attachments": RawJson(b"[]")}
 
 
-@recent
+@cache_recent
 def read_swarm(properties: RawJson, lenient: bool = False) -> SwarmProperties:
     """Parse the properties. Cached, because every reconcile reads the properties of all groups.
 

@@ -14,7 +14,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.init_scripts import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
@@ -132,7 +132,7 @@ class VanillaFlavor:
         return None
 
 
-@recent
+@cache_recent
 def _parse(properties: RawJson, lenient: bool) -> VanillaProperties:
     """Parse once for all machines of a group."""
     if lenient:

@@ -11,7 +11,7 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.init_scripts import after
 from skep.ports import Advance, DrainRequest
 from skep.specs.schema import Properties
@@ -75,7 +75,7 @@ class ZookeeperFlavor:
         return None
 
 
-@recent
+@cache_recent
 def _parse(properties: RawJson, lenient: bool) -> ZookeeperProperties:
     try:
         return read(properties, ZookeeperProperties, lenient=lenient)

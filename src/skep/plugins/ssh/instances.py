@@ -8,7 +8,7 @@ from skep.model.host_networks import own_addresses, routed
 from skep.model.hosts import HostFacts, HostSpec, Install
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
-from skep.model.text_cache import recent
+from skep.model.text_cache import cache_recent
 from skep.plugins.ssh.scripts import EXAMINE, install_script
 from skep.ports import Clock, Engines
 from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
@@ -27,7 +27,7 @@ OUTPUT_MAX = 600
 _NOT_OWNED = "instance-ssh neither creates nor destroys machines"
 
 
-@recent
+@cache_recent
 def _read(properties: RawJson) -> SshProperties:
     return read(properties, SshProperties)
 

@@ -380,12 +380,12 @@ class Ssh:
                     await asyncio.wait(self._running)
 
     async def run(
-        self, target: SshTarget, script: str, *, sudo: bool = False, timeout_s: float, patience_s: float | None = None
+        self, target: SshTarget, script: str, *, sudo: bool = False, timeout_s: float, retry_wait_s: float | None = None
     ) -> Completed:
         """Runs a script with `sh`, as root if `sudo`. The script is on no command line, and its stdin is empty.
 
         `timeout_s` counts from the end of the login. Raises SshError; the script may then still be running.
-        `patience_s` is as for `open`.
+        `retry_wait_s` is as for `open`.
         """
         # sh reads the whole quoted text before it runs any of it, so a broken connection runs no half script.
         text = (
@@ -398,7 +398,7 @@ class Ssh:
                 self._fence()
                 return await _run_script(target, ours, session, text.encode(), timeout_s)
 
-        return await self.open(target, as_root(target, "sh") if sudo else "sh", converse, patience_s=patience_s)
+        return await self.open(target, as_root(target, "sh") if sudo else "sh", converse, retry_wait_s=retry_wait_s)
 
     async def open(
         self,
@@ -406,16 +406,16 @@ class Ssh:
         command: str,
         greet: Callable[[socket.socket, Session], Awaitable[T]],
         *,
-        patience_s: float | None = None,
+        retry_wait_s: float | None = None,
     ) -> T:
         """Starts a command, and returns the result of `greet`, which gets the command's stdin and stdout as a socket.
 
         If `greet` raises, the session ends. If sshd had refused it, `greet` is called again with another one.
-        `patience_s` is for callers that poll: after a failed login, they get that failure unless the next login ends
+        `retry_wait_s` is for callers that poll: after a failed login, they get that failure unless the next login ends
         within this time.
         """
         for _ in range(2 * SESSIONS_MAX):
-            master = await self._take_master(replace(target, path=""), patience_s)
+            master = await self._take_master(replace(target, path=""), retry_wait_s)
             ours, session = await self._start_session(master, target, command)
             try:
                 return await greet(ours, session)
@@ -443,7 +443,7 @@ class Ssh:
         self._track(session.ended)
         return ours, session
 
-    async def _take_master(self, target: SshTarget, patience_s: float | None) -> _Master:
+    async def _take_master(self, target: SshTarget, retry_wait_s: float | None) -> _Master:
         """Reserves a session. A host has one login at a time, which goes on if its callers are cancelled."""
         host = self._hosts.setdefault(target, _Host())
         while not self._is_closed:
@@ -453,9 +453,9 @@ class Ssh:
                 if host.failure is None and sum(other.free for other in host.masters) < SESSIONS_SPARE:
                     self._ensure_login(target, host)
                 return master
-            if patience_s is None or not host.is_pausing:
+            if retry_wait_s is None or not host.is_pausing:
                 login = self._ensure_login(target, host)
-                await asyncio.wait([login], timeout=patience_s if host.failure else None)
+                await asyncio.wait([login], timeout=retry_wait_s if host.failure else None)
             if host.failure is not None:
                 raise SshError(host.failure.cause, str(host.failure), host.failure.locked_key)
         raise SshError(SshCause.UNREACHABLE, "skep has closed the connection")
@@ -563,7 +563,7 @@ class SshLogins:
         return self._keys.public_key()
 
     async def output_of(self, endpoint: str, script: str) -> str:
-        return (await self._ssh.run(ssh_target(endpoint), script, timeout_s=CONNECT_TIMEOUT_S, patience_s=1.0)).stdout
+        return (await self._ssh.run(ssh_target(endpoint), script, timeout_s=CONNECT_TIMEOUT_S, retry_wait_s=1.0)).stdout
 
     async def forget_host_keys(self, prefix: str, kept: Collection[str]) -> None:
         await self._keys.forget_host_keys(prefix, kept)

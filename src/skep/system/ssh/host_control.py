@@ -257,7 +257,9 @@ class SshHostControl:
 
     async def _run(self, endpoint: str, purpose: str, script: str) -> str:
         target = ssh_target(endpoint)
-        done = await self._ssh.run(target, _COMMON + script, sudo=True, timeout_s=CALL_S, patience_s=LOGIN_RETRY_WAIT_S)
+        done = await self._ssh.run(
+            target, _COMMON + script, sudo=True, timeout_s=CALL_S, retry_wait_s=LOGIN_RETRY_WAIT_S
+        )
         if done.code:
             error = UnavailableError if done.code > SIGNALLED else RejectedError
             why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"

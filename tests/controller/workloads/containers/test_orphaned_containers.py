@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.workloads.ownership import PREFIX, ROUND_S, keeper_of, kept_name
+from skep.controller.workloads.ownership import PREFIX, ROUND_S, adopted_name, owner_from_name
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.state import Desired, Member, Observed
 from skep.store.documents import encode
@@ -49,7 +49,7 @@ async def test_what_nobody_keeps_is_adopted_as_current(lab: Lab) -> None:
     desired, seen = await taken_over(lab)
     assert told(seen.members) == [("1", True, desired.fingerprint), ("2", True, desired.fingerprint)]
     assert {c.id for c in lab.there()} == before
-    assert {keeper_of(c.name) for c in lab.there()} == {"u2"}
+    assert {owner_from_name(c.name) for c in lab.there()} == {"u2"}
     after = await lab.look(uid="u2")
     assert told(after.members) == [("1", False, desired.fingerprint), ("2", False, desired.fingerprint)]
 
@@ -61,7 +61,7 @@ async def test_what_was_just_given_its_new_name_is_no_old_one(lab: Lab) -> None:
     lab.ask(nothing)
     await lab.store.put("spec/workload/web", documented("u2"))
     for container in lab.there():
-        await lab.book.engine("lab", "alpha").rename_container(container.id, kept_name(container.name, "u2"))  # type: ignore[attr-defined]
+        await lab.book.engine("lab", "alpha").rename_container(container.id, adopted_name(container.name, "u2"))  # type: ignore[attr-defined]
     began_s = lab.clock.monotonic_s()
     desired, seen = await taken_over(lab)
     assert told(seen.members) == [("1", True, desired.fingerprint), ("2", True, desired.fingerprint)]
@@ -142,9 +142,9 @@ async def test_a_question_is_answered_by_who_keeps_the_life_and_by_nobody_else(l
 
 
 def test_a_name_tells_who_took_a_container_over_last() -> None:
-    assert kept_name("web.1.ab", "u2") == "web.1.ab.of-u2"
-    assert kept_name("web.1.ab.of-u2", "u3") == "web.1.ab.of-u3"
-    assert (keeper_of("web.1.ab.of-u3"), keeper_of("web.1.ab")) == ("u3", "")
+    assert adopted_name("web.1.ab", "u2") == "web.1.ab.of-u2"
+    assert adopted_name("web.1.ab.of-u2", "u3") == "web.1.ab.of-u3"
+    assert (owner_from_name("web.1.ab.of-u3"), owner_from_name("web.1.ab")) == ("u3", "")
 
 
 @on("alpha")

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.workloads.containers.adoption import Place, choose, mismatch, place_of
+from skep.controller.workloads.containers.adoption import AdoptionRoom, adoption_room, choose, mismatch
 from skep.controller.workloads.containers.inventory import Found
 from skep.model.engine import Container
 from skep.model.plan import ActionKind, Reason
@@ -47,7 +47,7 @@ def test_what_matches_runs_the_image_and_publishes_the_ports_that_are_asked_for(
     assert mismatch(replace(WEB, ports=ports), container, image) == why
 
 
-ROOM = Place(2, None, {"1"}, {})
+ROOM = AdoptionRoom(2, None, {"1"}, {})
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ ROOM = Place(2, None, {"1"}, {})
     ],
 )
 def test_as_many_are_adopted_as_there_is_room_for_and_each_bears_a_free_number(
-    place: Place, offered: list[str], slots: dict[str, str], refused: dict[str, str]
+    place: AdoptionRoom, offered: list[str], slots: dict[str, str], refused: dict[str, str]
 ) -> None:
     choice = choose(place, found(*offered), {"bad": "another image"})
     assert (dict(choice.slots), dict(choice.refused)) == (slots, refused)
@@ -78,9 +78,11 @@ def test_what_is_there_and_what_is_being_made_takes_room_and_numbers() -> None:
     coming = Entry("s", ActionKind.ADOPT, Reason.DRIFTED, 1, "6", "c9", source="b")
     entries = [creation("4", "b"), coming]
     adopted = {"gone": Adopted("gone", "b", "7", "u1", "f1")}
-    assert place_of(THREE, members, entries, adopted) == Place(1, None, {"1", "2", "4", "6", "7"}, {"c9": "6"})
+    assert adoption_room(THREE, members, entries, adopted) == AdoptionRoom(
+        1, None, {"1", "2", "4", "6", "7"}, {"c9": "6"}
+    )
     one_each = replace(THREE, per_source_max=1)
-    assert place_of(one_each, members, entries, adopted).room_on == {"a": 0, "b": 0}
-    assert place_of(one_each, members, [coming], adopted).room_on == {"a": 0, "b": 1}
+    assert adoption_room(one_each, members, entries, adopted).room_on == {"a": 0, "b": 0}
+    assert adoption_room(one_each, members, [coming], adopted).room_on == {"a": 0, "b": 1}
     seen = [*members, Member("m4", "4", source="b", request="r" * 16)]
-    assert place_of(THREE, seen, entries, adopted).room == 1
+    assert adoption_room(THREE, seen, entries, adopted).room == 1

@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.clusters.topology import Place, Topology
 from skep.controller.loop.observations import KeyState
-from skep.controller.workloads.swarm.group_readiness import STANDSTILL_S, GroupReadiness, is_newer
+from skep.controller.workloads.swarm.group_readiness import GROUP_IDLE_MAX_S, GroupReadiness, has_unsettled_template
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Entry, Ledger, Record, Revision, Role
@@ -29,7 +29,7 @@ class Placed(Topology):
         return (Place(WORKERS, "blue", Role.WORKER, removed=False),)
 
 
-def standing(settled: int, *kinds: ActionKind) -> KeyState:
+def key_state(settled: int, *kinds: ActionKind) -> KeyState:
     entries = tuple(Entry(f"r{n}", kind, Reason.OUTDATED, 2) for n, kind in enumerate(kinds))
     return KeyState(None, Record(WORKERS, settled=settled, ledger=Ledger(entries)), "")
 
@@ -37,14 +37,14 @@ def standing(settled: int, *kinds: ActionKind) -> KeyState:
 @pytest.mark.parametrize(
     ("stands", "cluster", "at_once", "later"),
     [
-        (standing(2), "blue", "", ""),
-        (standing(2, ActionKind.CREATE), "blue", "", ""),
-        (standing(2, ActionKind.DRAIN), "blue", TOLD, TOLD),
-        (standing(1), "blue", TOLD, ""),
-        (standing(1, ActionKind.UPDATE), "blue", TOLD, ""),
-        (standing(1, ActionKind.CREATE), "blue", TOLD, TOLD),
-        (standing(1, ActionKind.DRAIN), "blue", TOLD, TOLD),
-        (standing(1, ActionKind.DRAIN), "green", "", ""),
+        (key_state(2), "blue", "", ""),
+        (key_state(2, ActionKind.CREATE), "blue", "", ""),
+        (key_state(2, ActionKind.DRAIN), "blue", TOLD, TOLD),
+        (key_state(1), "blue", TOLD, ""),
+        (key_state(1, ActionKind.UPDATE), "blue", TOLD, ""),
+        (key_state(1, ActionKind.CREATE), "blue", TOLD, TOLD),
+        (key_state(1, ActionKind.DRAIN), "blue", TOLD, TOLD),
+        (key_state(1, ActionKind.DRAIN), "green", "", ""),
     ],
     ids=["settled", "healing", "draining", "new", "given images", "making", "rolling", "elsewhere"],
 )
@@ -58,10 +58,10 @@ def test_an_update_waits_for_machines_that_move_and_not_for_those_that_stand_sti
             return stands
 
         drains = SimpleNamespace(maintained={})
-        observations = SimpleNamespace(standing=ask, is_draining=lambda cluster: False, drains=lambda: drains)
+        observations = SimpleNamespace(key_state=ask, is_draining=lambda cluster: False, drains=lambda: drains)
         groups = GroupReadiness(Placed(), observations, clock)
         assert await groups.moves(cluster, [GROUP]) == at_once
-        await clock.sleep(STANDSTILL_S)
+        await clock.sleep(GROUP_IDLE_MAX_S)
         assert await groups.moves(cluster, [GROUP]) == later
 
     run(main)
@@ -91,7 +91,7 @@ def test_newer_is_what_differs_from_what_was_settled_in_more_than_its_count(
 ) -> None:
     history = (Revision(2, "x", 0.0, spec), Revision(1, "x", 0.0, OLD))
     document = SpecDocument(WEB, "u", 2, removed, spec, history)
-    assert is_newer(document, Record(WEB, settled=settled)) == newer
+    assert has_unsettled_template(document, Record(WEB, settled=settled)) == newer
 
 
 def test_newer_is_an_image_that_was_looked_at_again() -> None:
@@ -105,4 +105,4 @@ def test_newer_is_an_image_that_was_looked_at_again() -> None:
         settled_image="web@sha256:1",
         settled_image_spec="web:1",
     )
-    assert is_newer(document, moved)
+    assert has_unsettled_template(document, moved)

@@ -8,7 +8,7 @@ from skep.controller.workloads.ownership import taken_over
 from skep.model.engine import Service
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
-from skep.model.service_drain import leaving
+from skep.model.service_drain import with_nodes_excluded
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT, NO_NAMES, labelled, render
 
@@ -28,7 +28,7 @@ def service(spec: JsonObject) -> Service:
 @pytest.mark.parametrize("format", range(FIRST_FORMAT, FORMAT + 1))
 @pytest.mark.parametrize("nodes", [[], ["n1"]], ids=["settled", "leaves a node"])
 def test_what_is_as_it_would_be_written_in_its_own_format_is_current(format: int, nodes: list[str]) -> None:
-    live = leaving(labelled(rendered()[format], "u1", "of a lost key"), nodes)
+    live = with_nodes_excluded(labelled(rendered()[format], "u1", "of a lost key"), nodes)
     sent = taken_over(service(live), rendered(), "u2", "f2")
     labels = live["Labels"]
     assert isinstance(labels, dict)

@@ -8,8 +8,8 @@ import pytest
 
 import skep
 from skep.model.engine import Node, Service, Task
-from skep.model.service_drain import leaving
-from skep.model.service_update import LOGIN_LABEL, RENEWED_LABEL, Login, disturbs_others, guarded, wants_renewal
+from skep.model.service_drain import with_nodes_excluded
+from skep.model.service_update import LOGIN_LABEL, RENEWED_LABEL, Login, disturbs_others, safe_update, wants_renewal
 from skep.planner.explain.drain_effects import drain_effects
 
 
@@ -41,7 +41,13 @@ URGENT = replace(NEW, is_urgent=True)
         ("it would restart a task with other constraints", SERVER, [MOVED], NEW, False),
         ("a failed pull is worth that", SERVER, [MOVED], URGENT, True),
         ("what ended was of an older template", SERVER, [TASK, replace(OLD, desired_state="shutdown")], NEW, True),
-        ("the end of the drain would restart it", replace(SERVER, spec=leaving(spec(), ["n2"])), [TASK], NEW, False),
+        (
+            "the end of the drain would restart it",
+            replace(SERVER, spec=with_nodes_excluded(spec(), ["n2"])),
+            [TASK],
+            NEW,
+            False,
+        ),
         ("it has completed", ONE_SHOT, [DONE], NEW, False),
         ("it has completed after a failed pull", ONE_SHOT, [REJECTED, DONE], URGENT, False),
         ("it will complete", ONE_SHOT, [TASK], NEW, False),
@@ -67,7 +73,7 @@ def test_a_newer_login_is_sent_when_that_restarts_nothing(
     ],
 )
 def test_the_labels_tell_which_login_the_swarm_has(service: Service, task: Task, wanted: Any, is_sent: bool) -> None:
-    update = guarded(service, [task], wanted, NEW, may_rerun=True)
+    update = safe_update(service, [task], wanted, NEW, may_rerun=True)
     assert update is not None
     renewed = {LOGIN_LABEL: "two", RENEWED_LABEL: repr(task.created_s)}
     assert (update.login, update.spec["Labels"]) == ((None, renewed) if is_sent else ("", {LOGIN_LABEL: "one"}))
@@ -85,8 +91,8 @@ def test_the_labels_tell_which_login_the_swarm_has(service: Service, task: Task,
     ],
 )
 def test_only_a_release_may_run_a_job_again(service: Service, wanted: Any, is_sent: bool) -> None:
-    assert (guarded(service, [DONE], wanted, NEW, may_rerun=False) is not None) is is_sent
-    assert guarded(service, [DONE], wanted, NEW, may_rerun=True) is not None
+    assert (safe_update(service, [DONE], wanted, NEW, may_rerun=False) is not None) is is_sent
+    assert safe_update(service, [DONE], wanted, NEW, may_rerun=True) is not None
 
 
 def test_a_move_disturbs_replicas_with_an_earlier_login_and_completed_ones() -> None:

@@ -11,7 +11,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers
-from skep.controller.workloads.swarm.workload import SLOT, Workload
+from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
 from skep.model.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec
@@ -83,7 +83,7 @@ def member(
         static = StaticClusters([], engines, lab.clock, told.append)
         book = ClusterRegistry(MemoryStore(), engines, lab.clock, told.append, static)
         engine = cast("Engine", OneService(service, shown, nodes))
-        workload = Workload(spec, "lab", Owner("skep", "u1"), engine, {}, adopt=False, gone=False, formed=True)
+        workload = ServiceWorkload(spec, "lab", Owner("skep", "u1"), engine, {}, adopt=False, gone=False, formed=True)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1), timers)
         observed = await actuator.observe(Desired(Key(Kind.WORKLOAD, "web"), 1, 1, "f2", slots=(SLOT,)))
         (found,) = observed.members
@@ -397,7 +397,7 @@ def carried_out(
         labels = cast("Mapping[str, str]", live["Labels"])
         engine = OneService(replace(SERVICE, labels=labels, spec=live), tasks("new", "new"), ())
         reached, asked = cast("Engine", engine), {"adopt": False, **more}
-        workload = Workload(WEB, "lab", Owner("skep", "u1"), reached, rendered, gone=False, formed=True, **asked)
+        workload = ServiceWorkload(WEB, "lab", Owner("skep", "u1"), reached, rendered, gone=False, formed=True, **asked)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1))
         desired = Desired(Key(Kind.WORKLOAD, "web"), 1, 1, wanted, slots=(SLOT,))
         (found,) = (await actuator.observe(desired)).members

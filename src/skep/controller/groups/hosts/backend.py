@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from skep.controller.clusters.topology import Place, Topology, removed_first, why_astray
+from skep.controller.clusters.topology import Place, Topology, removed_first, why_no_cluster
 from skep.controller.groups.hosts.actuator import HostActuator
 from skep.controller.groups.hosts.group import HostGroup, HostParts, listed_by
 from skep.controller.loop.backend import Backend, DrainScope, Resolved
@@ -191,7 +191,7 @@ class HostBackend:
         if is_formed and place.role is Role.WORKER:
             record = replace(record, made_in=place.cluster)
         frees = document.removed and not document.leave
-        astray = "" if frees else why_astray(place, record, topology.names(world))
+        no_cluster = "" if frees else why_no_cluster(place, record, topology.names(world))
         ends = document.removed and parts.clusters.is_deleted(place.cluster, places)
         desired = replace(
             desired_of(group, document.generation),
@@ -199,8 +199,8 @@ class HostBackend:
             frees=frees,
             spec_ms=document.spec_ms,
             formed=is_formed or place.role is Role.WORKER,
-            hold=astray,
-            hold_removal=(removed_first(place, places) or astray) if document.removed else "",
+            hold=no_cluster,
+            hold_removal=(removed_first(place, places) or no_cluster) if document.removed else "",
             drains_max=0 if ends or frees else 1,
             limits=self._limits,
         )
@@ -214,7 +214,7 @@ class HostBackend:
             actuator,
             place.cluster,
             self._poll_s,
-            refusal="" if document.removed else astray,
+            refusal="" if document.removed else no_cluster,
             share=DrainScope(place.cluster, beside, self._drain_wait_s) if desired.drains_max else DrainScope(),
             before_acting=actuator.prepare,
         )

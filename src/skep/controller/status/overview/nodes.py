@@ -9,7 +9,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.status.overview.objects import machine_name
 from skep.controller.status.overview.readers import ClusterReader, cores, node_id, total
 from skep.controller.status.overview.replicas import DOWN, ObjectState, wall_time_s
-from skep.controller.status.replica_views import Now, names_of, outlook_of
+from skep.controller.status.replica_views import Now, forecast_of, names_of
 from skep.model.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
 from skep.model.nodes import address_of, drain_of
 from skep.model.overview import ClusterSummary, DiskSummary, NodeState, NodeSummary
@@ -136,7 +136,7 @@ def group_nodes(
             facts = nodes.get(old.id) or NodeFacts(replace(old, state=NodeState.UNKNOWN, disk=None))
             yield replace(facts, node=replace(facts.node, group=old.group, machine=old.machine), life=Life.UNKNOWN)
         return
-    forecast = outlook_of(seen, group.record.ledger, now)
+    forecast = forecast_of(seen, group.record.ledger, now)
     by_machine = {old.machine: old for old in before}
     left = {old.id: old for old in before}
     for member in seen.observed.members:

@@ -4,14 +4,14 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.loop.backend import NowhereActuator
+from skep.controller.loop.backend import UnavailableActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.status.overview.readers import cores
 from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.status.overview.uses import Place, places_of
-from skep.controller.status.replica_views import Now, outlook_of
+from skep.controller.status.replica_views import Now, forecast_of
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import Task
 from skep.model.images import same_image
@@ -30,7 +30,7 @@ from skep.model.state import EVERYTHING, ConditionType, Life, Member
 from skep.planner.crashes import was_up_before_exit
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep, ObjectFacts, Shortfall, object_problems
 from skep.planner.explain.problems import Symptom
-from skep.planner.members import LASTING_MAX_S, take
+from skep.planner.members import LASTING_MAX_S, take_census
 from skep.store.documents import spec_of
 
 
@@ -169,7 +169,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
 
 
 def _awaits_user(seen: LastReconcile) -> bool:
-    return seen.desired.blocked or seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator)
+    return seen.desired.blocked or seen.differs_from_backup or isinstance(seen.actuator, UnavailableActuator)
 
 
 def _deadline(state: ObjectState, now: Now) -> AutomaticStep:
@@ -178,7 +178,7 @@ def _deadline(state: ObjectState, now: Now) -> AutomaticStep:
     ledger = state.record.ledger
     if seen is None or not seen.desired.limits.failure_action or not (ledger.progress and ledger.progress.to_replace):
         return NO_STEP
-    left_s = take(seen.desired, seen.observed, ledger).late_in_s(seen.at_s)
+    left_s = take_census(seen.desired, seen.observed, ledger).late_in_s(seen.at_s)
     response = failure_response(state.document, state.record, seen.desired)
     if left_s == math.inf or not response:
         return NO_STEP
@@ -189,7 +189,7 @@ def _deadline(state: ObjectState, now: Now) -> AutomaticStep:
 def _missing_machines(state: ObjectState, now: Now) -> Iterator[Shortfall]:
     if state.seen is None or state.view.converged:
         return
-    forecast = outlook_of(state.seen, state.record.ledger, now)
+    forecast = forecast_of(state.seen, state.record.ledger, now)
     for member in state.seen.observed.members:
         if member.life in (Life.RUNNING, Life.PENDING) and not member.healthy and not state.view.removed:
             name = machine_name(member)

@@ -13,8 +13,17 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
-from skep.controller.workloads.backend import CONTAINERS
-from skep.model.engine import ENDED, LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.engine import (
+    ENDED_STATES,
+    NO_COMPUTE,
+    WANTED_STATES,
+    ClusterKind,
+    ClusterSnapshot,
+    Compute,
+    Container,
+    Node,
+)
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import object_at
 from skep.planner.render.container_spec import SHARES_OF_A_CORE
@@ -218,7 +227,7 @@ class ClusterReader:
         while await self._await_watcher("reservations"):
             rest_s = await self._timed("reservations", self._read_reservations)
             self.complete.set()
-            await self._clock.sleep(max(rest_s, SLOW_POLL_S if self.kind in CONTAINERS else POLL_S))
+            await self._clock.sleep(max(rest_s, SLOW_POLL_S if self.kind in CONTAINER_CLUSTERS else POLL_S))
 
     async def _read_reservations(self) -> None:
         if self.kind is ClusterKind.SWARM and self.nodes and not self.error:
@@ -228,7 +237,9 @@ class ClusterReader:
 
     def _engine_sources(self) -> list[str]:
         return (
-            [e.source for e in self.snapshot.engines if e.answers] if self.snapshot and self.kind in CONTAINERS else []
+            [e.source for e in self.snapshot.engines if e.answers]
+            if self.snapshot and self.kind in CONTAINER_CLUSTERS
+            else []
         )
 
     async def _read_tasks(self) -> None:
@@ -238,9 +249,9 @@ class ClusterReader:
         running: dict[str, set[str]] = {}
         for at in range(0, len(nodes), NODES_PER_LISTING):
             for task in await manager.tasks(
-                {"node": nodes[at : at + NODES_PER_LISTING], "desired-state": sorted(LIVE)}
+                {"node": nodes[at : at + NODES_PER_LISTING], "desired-state": sorted(WANTED_STATES)}
             ):
-                if task.state not in ENDED:
+                if task.state not in ENDED_STATES:
                     reserved[task.node_id] = reserved.get(task.node_id, NO_COMPUTE) + task.reserved
                 if task.runs:
                     running.setdefault(task.service_id, set()).add(task.id)

@@ -6,7 +6,7 @@ from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import complete_generations, is_in_force, revision_at, revision_to
 from skep.controller.repository.stack_history import rollback_target
 from skep.controller.status.overview.replicas import ObjectState
-from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.model.errors import RefusedError
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import Revision
@@ -74,7 +74,7 @@ def undoable_release(state: ObjectState) -> Release | None:
     is_kept = state.stack is not None and not _precedes(target, release, state.stack)
     if not earlier or is_known or is_kept or record.begun < release.generation:
         return None
-    return Release(release.generation, release.when_s, complete=not is_newer(document, record))
+    return Release(release.generation, release.when_s, complete=not has_unsettled_template(document, record))
 
 
 def _precedes(target: Revision, release: Revision, stack: SpecDocument) -> bool:

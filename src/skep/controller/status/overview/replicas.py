@@ -6,12 +6,12 @@ from itertools import count, islice
 
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.status.overview.readers import node_id
-from skep.controller.status.replica_views import RESTART_DELAY_S, Now, outlook_of, tasks_by_replica
+from skep.controller.status.replica_views import RESTART_DELAY_S, Now, forecast_of, tasks_by_replica
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.status import error_of
-from skep.model.engine import ENDED, EXITED_STATES, LIVE, Task
+from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Task
 from skep.model.overview import (
     NodeState,
     NodeSummary,
@@ -73,13 +73,13 @@ def replicas_of(state: ObjectState, nodes: Mapping[str, NodeSummary], now: Now) 
     if seen is not None and isinstance(seen.actuator, ServiceActuator):
         is_newest = all(follows_newest(seen.desired, m) for m in seen.observed.members)
         is_undone = any(m.rolled_back for m in seen.observed.members)
-        lacks_release = (is_undone or not is_newest) and is_newer(state.document, state.record)
+        lacks_release = (is_undone or not is_newest) and has_unsettled_template(state.document, state.record)
         template = None if lacks_release else seen.actuator.template
         replicas = _SwarmReplicas(state.view, seen.actuator.workload.spec, template, nodes, is_newest)
         found = replicas.of(seen.actuator.tasks)
         return _with_unique_names(found) if replicas.spec.mode == "global" else found
     if seen is not None and isinstance(seen.actuator, ContainerActuator):
-        forecast = outlook_of(seen, state.record.ledger, now, seen.actuator.losses())
+        forecast = forecast_of(seen, state.record.ledger, now, seen.actuator.losses())
         return _containers(state.view, forecast, seen.actuator, now)
     return []
 
@@ -118,7 +118,7 @@ class _SwarmReplicas:
         live = 0
         ended = []
         for _, history in sorted(tasks_by_replica(tasks).items()):
-            if wanted := [task for task in history if task.desired_state in LIVE]:
+            if wanted := [task for task in history if task.desired_state in WANTED_STATES]:
                 live += 1
                 yield self._replica(next((t for t in reversed(wanted) if t.runs), wanted[-1]), history)
             elif history[-1].desired_state != "remove":
@@ -134,7 +134,7 @@ class _SwarmReplicas:
         earlier = [other for other in history if other is not task]
         exits = [other for other in earlier if other.state in EXITED_STATES and other.template == task.template]
         failed = exits[-1] if exits and exits[-1] is earlier[-1] else None
-        is_unknown = node is not None and node.state in DOWN and task.state not in ENDED
+        is_unknown = node is not None and node.state in DOWN and task.state not in ENDED_STATES
         state = ReplicaState.UNKNOWN if is_unknown else self._state(task, failed)
         error = error_of(self.spec, task) or (error_of(self.spec, failed) if failed else "")
         summary = ReplicaSummary(name, view.name, place, state, round(task.since_s, 1), len(exits), error)
@@ -155,7 +155,7 @@ class _SwarmReplicas:
             return ReplicaState.OLD if is_old else ReplicaState.RUNNING
         if task.state == "complete" and self.spec.restart.may_complete and not task.error:
             return ReplicaState.COMPLETED
-        if task.state in ENDED or task.desired_state not in LIVE:
+        if task.state in ENDED_STATES or task.desired_state not in WANTED_STATES:
             return ReplicaState.MISSING if task.state == "rejected" else ReplicaState.DEAD
         if not (task.node_id or failed) or (task.state == "pending" and task.error):
             return ReplicaState.WAITING
@@ -176,7 +176,7 @@ def _with_unique_names(replicas: Iterable[ReplicaFacts]) -> Iterator[ReplicaFact
 
 
 def _task_step(name: str, task: Task, failed: Task | None, delay_s: float) -> AutomaticStep:
-    if task.desired_state not in LIVE:
+    if task.desired_state not in WANTED_STATES:
         return NO_STEP
     if task.state == "pending" and task.error:
         return AutomaticStep(f"the Swarm places {name} when a node fits")
@@ -186,7 +186,7 @@ def _task_step(name: str, task: Task, failed: Task | None, delay_s: float) -> Au
         )
     if task.desired_state == "ready" and failed is not None:
         return AutomaticStep(f"the Swarm retries {name}", round(task.created_s + delay_s, 1))
-    if task.state in ENDED:
+    if task.state in ENDED_STATES:
         return AutomaticStep(f"the Swarm retries {name}", round(task.since_s + delay_s, 1))
     return AutomaticStep(f"the Swarm starts {name}")
 

@@ -5,10 +5,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.workloads.containers.adoption import Adopter, AdoptionChoice, Adoptions, left_alone, place_of
+from skep.controller.workloads.containers.adoption import Adopter, AdoptionChoice, Adoptions, adoption_room, left_alone
 from skep.controller.workloads.containers.inventory import ContainerInventory, Found, Listing
 from skep.controller.workloads.containers.launch import connect_networks, with_data_files
-from skep.controller.workloads.ownership import OwnerProbe, keeper_of, kept_name
+from skep.controller.workloads.ownership import OwnerProbe, adopted_name, owner_from_name
 from skep.model import placeholders
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container
 from skep.model.errors import (
@@ -154,7 +154,7 @@ class ContainerActuator:
             members = await self._with_checked_completions(members)
         choice = AdoptionChoice()
         if self.workload.adopt and not desired.removed:
-            place = place_of(desired, members, self.workload.entries, adopted)
+            place = adoption_room(desired, members, self.workload.entries, adopted)
             choice = await self._adopter().choose(place, listing, unowned, desired.hold)
         taken = [f for f in unowned if f.container.id in choice.slots]
         members += [self._member(f, self._identity_to_be(desired, choice.slots[f.container.id])) for f in taken]
@@ -510,7 +510,7 @@ class ContainerActuator:
             engine = self._engine(member.source)
             there = await engine.container(member.id)
             if there is not None and can(engine, InspectsContainers):
-                await engine.rename_container(member.id, kept_name(there.name, uid))
+                await engine.rename_container(member.id, adopted_name(there.name, uid))
         else:
             await self._adopter().check(member.source, member.id)
         adopted = Adopted(member.id, member.source, member.slot or "", uid, member.fingerprint)
@@ -567,7 +567,7 @@ def _identity_of(container: Container, adopted: Mapping[str, Adopted]) -> _Ident
     """Return a container's identity: from its stored adoption, or else from its name and labels."""
     known = adopted.get(container.id)
     labels = container.labels
-    keeper = keeper_of(container.name)
+    keeper = owner_from_name(container.name)
     if known is not None and keeper in ("", known.uid):
         return _Identity(known.slot, known.uid, known.fingerprint)
     return _Identity(

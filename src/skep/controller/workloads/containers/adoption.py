@@ -46,7 +46,7 @@ class AdoptionChoice:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class AdoptionRoom:
     """A workload's room for more replicas: `room` in total, and `room_on` per engine (None for no limit).
 
     taken: replica numbers in use or reserved.
@@ -68,7 +68,9 @@ class Adopter:
     sources: Collection[str]
     engine: Callable[[str], Engine]
 
-    async def choose(self, place: Place, listing: Listing, unowned: Iterable[Found], hold: str) -> AdoptionChoice:
+    async def choose(
+        self, place: AdoptionRoom, listing: Listing, unowned: Iterable[Found], hold: str
+    ) -> AdoptionChoice:
         """Choose the containers to adopt. Jobs and workloads on `hold` adopt none."""
         offered = [f for f in unowned if container_spec.life_of(f.container) is not Life.DEAD]
         if not offered:
@@ -120,16 +122,16 @@ def _awaited_listings(listing: Listing) -> str:
     return f"waiting for the container list of {', '.join(sorted(listing.unlisted))}" if listing.unlisted else ""
 
 
-def place_of(
+def adoption_room(
     desired: Desired, members: Sequence[Member], entries: Sequence[Entry], adopted: Mapping[str, Adopted]
-) -> Place:
+) -> AdoptionRoom:
     """Compute the room for adoptions from all members, including exited ones, and the actions in flight."""
     seen = {m.request for m in members if m.request}
     making = [e for e in entries if e.kind is ActionKind.CREATE and e.request not in seen]
     alive = [m for m in members if m.life not in ENDED]
     there = Counter([*(m.source for m in alive), *(e.source for e in making)])
     most = desired.per_source_max
-    return Place(
+    return AdoptionRoom(
         room=desired.size - len(alive) - len(making),
         room_on={source: most - there[source] for source in desired.sources} if most else None,
         taken={x.slot for some in (members, entries, adopted.values()) for x in some if x.slot},
@@ -137,7 +139,7 @@ def place_of(
     )
 
 
-def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]) -> AdoptionChoice:
+def choose(place: AdoptionRoom, unowned: Iterable[Found], mismatches: Mapping[str, str]) -> AdoptionChoice:
     """Assign replica numbers to containers not in `mismatches`. An adoption in flight keeps its number."""
     offered = sorted(unowned, key=_order)
     slots = {f.container.id: place.coming[f.container.id] for f in offered if f.container.id in place.coming}

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from skep.controller.clusters.static import PATIENCE_S, StaticClusters
+from skep.controller.clusters.static import PROBE_WAIT_S, StaticClusters
 from skep.controller.loop import rounds
 from skep.model.engine import Container
 from skep.model.errors import SkepError
@@ -15,7 +15,7 @@ LISTING_S = 10.0
 """Timeout of a listing, which can hang on one container's lock (moby#30883)."""
 
 LISTED_AT_ONCE = 64
-"""Concurrent listings of whole engines. With more, decoding the responses would use up PATIENCE_S."""
+"""Concurrent listings of whole engines. With more, decoding the responses would use up PROBE_WAIT_S."""
 
 
 class ListingCalls:
@@ -30,7 +30,7 @@ class ListingCalls:
         self._cluster = cluster
         self._late: dict[str, asyncio.Task[bool]] = {}
         self._slow: set[str] = set()
-        """Engines whose listing took longer than PATIENCE_S."""
+        """Engines whose listing took longer than PROBE_WAIT_S."""
 
     async def answers(self, source: str, listing: Callable[[], Awaitable[None]]) -> bool:
         """Run `listing` and return whether it ended in time. Earlier requests may be stale (W17)."""
@@ -38,7 +38,7 @@ class ListingCalls:
             return False
         asking = asyncio.create_task(self._ask(source, listing), name=f"list {self._cluster} {source}")
         try:
-            await asyncio.wait({asking}, timeout=LISTING_S if source in self._slow else PATIENCE_S)
+            await asyncio.wait({asking}, timeout=LISTING_S if source in self._slow else PROBE_WAIT_S)
         except asyncio.CancelledError:
             asking.cancel()
             raise

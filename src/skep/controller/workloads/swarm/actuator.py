@@ -22,7 +22,7 @@ from skep.controller.workloads.swarm import stops as service_stops
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
-from skep.controller.workloads.swarm.workload import SLOT, Workload, with_platforms
+from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
 from skep.model.engine import Service, Task
 from skep.model.errors import (
     BugError,
@@ -38,7 +38,14 @@ from skep.model.images import ALIAS_PREFIX, is_id
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Cause, NoteKind, Reason
-from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_updating, leaving, nodes_left, returned
+from skep.model.service_drain import (
+    UNDONE_LABEL,
+    excluded_nodes,
+    halts_on_failure,
+    is_updating,
+    with_nodes_allowed,
+    with_nodes_excluded,
+)
 from skep.model.service_stop import is_stopped, with_stop, without_stop
 from skep.model.service_update import LOGIN_LABEL, Login, has_completed, replaces_tasks, wants_renewal
 from skep.model.spec import Key
@@ -135,7 +142,7 @@ class ServiceActuator:
 
     def __init__(
         self,
-        workload: Workload,
+        workload: ServiceWorkload,
         clusters: ClusterRegistry,
         clock: Clock,
         rng: random.Random,
@@ -329,9 +336,9 @@ class ServiceActuator:
 
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
         """The service without its pins, its stop and the effects of drains in progress, and its tasks."""
-        spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
+        spec = self.pins.hidden(with_nodes_allowed(found.spec, await drained_nodes(engine, found)))
         spec = without_stop(spec, self.workload.spec.count)
-        self._is_leaving = bool(nodes_left(found.spec))
+        self._is_leaving = bool(excluded_nodes(found.spec))
         self._live = found, await service_pages.tasks_of(engine, found)
         tasks = await self._explained(engine, service_status.current_run(*self._live))
         state = service_status.update_state(self.workload.spec, found, tasks)
@@ -416,7 +423,7 @@ class ServiceActuator:
                 return spec
         return known.get(service_undo.template_before(found, tasks, known))
 
-    async def _find(self, engine: Engine, workload: Workload) -> Service | None:
+    async def _find(self, engine: Engine, workload: ServiceWorkload) -> Service | None:
         """The service that the workload owns, inherits or may adopt. The same request refreshes `_canary`."""
         names = [workload.spec.name, service_spec.canary_name(workload.spec.name)]
         named, canary = map((await service_pages.services_of(engine, workload.spec.name, canary=True)).get, names)
@@ -434,7 +441,7 @@ class ServiceActuator:
 
     def _member(
         self,
-        workload: Workload,
+        workload: ServiceWorkload,
         desired: Desired,
         found: Service,
         counted: TaskCounts,
@@ -697,7 +704,9 @@ class ServiceActuator:
         merged = workload.with_restart(_merged_with_live(own.spec, spec, is_forced, self._served(found, tasks)))
         await advance(Phase.BEGUN)
         merged = await self._pinned(found, merged, replaces=replaces_tasks(found.spec, merged))
-        await self._send(found, tasks, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance, reason)
+        await self._send(
+            found, tasks, with_nodes_excluded(merged, drained, halt=halts_on_failure(found.spec)), advance, reason
+        )
 
     async def _pinned(self, found: Service, spec: JsonObject, *, replaces: bool) -> JsonObject:
         """The spec of an update with its pins. `replaces`: the update creates new tasks anyway.
@@ -741,7 +750,7 @@ class ServiceActuator:
             if not self._may_remove(found):
                 raise
             await send_removal(engine, found, self._clock)
-            await self._create(returned(spec, nodes_left(spec)), advance)
+            await self._create(with_nodes_allowed(spec, excluded_nodes(spec)), advance)
             return
         if is_sent and is_repair and workload.returning_drift:
             undone = stack_service.field_views(stack_service.differences(found.spec, spec, {}))
@@ -777,7 +786,7 @@ class ServiceActuator:
             await workload.engine.remove_service(member.id)
         await until_stopped(workload.engine, workload.spec.name, self._clock)
 
-    def _ready(self) -> tuple[Workload, Engine]:
+    def _ready(self) -> tuple[ServiceWorkload, Engine]:
         """Return the workload and its manager. Raises NotReadyError without a manager or a rendered spec."""
         workload = self.workload
         if workload.engine is None or not workload.rendered:
@@ -816,14 +825,14 @@ async def is_stopping(engine: Engine, name: str) -> bool:
 
 async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:
     """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
-    nodes = nodes_left(service.spec)
+    nodes = excluded_nodes(service.spec)
     listed = await service_pages.nodes_of(engine, service) if nodes else ()
     return frozenset(n.id for n in listed if n.id in nodes and n.availability != "active")
 
 
 def without_drains(service: Service) -> Service:
     """The service without the temporary constraints that move its replicas off a node."""
-    return replace(service, spec=returned(service.spec, nodes_left(service.spec)))
+    return replace(service, spec=with_nodes_allowed(service.spec, excluded_nodes(service.spec)))
 
 
 def _as_undone(member: Member, why: str, fingerprint: str) -> Member:

@@ -33,10 +33,10 @@ from skep.controller.workloads.swarm.actuator import (
     service_named,
 )
 from skep.controller.workloads.swarm.group_images import GroupImages
-from skep.controller.workloads.swarm.group_readiness import Readiness, is_newer
+from skep.controller.workloads.swarm.group_readiness import Readiness, has_unsettled_template
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
-from skep.controller.workloads.swarm.workload import SLOT, Workload, with_platforms
+from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
 from skep.model.errors import BugError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject
@@ -90,7 +90,7 @@ class Prepared:
     refusal: str = ""
 
 
-Prepare = Callable[[SpecDocument, Record, Workload, Desired], Awaitable[Prepared]]
+Prepare = Callable[[SpecDocument, Record, ServiceWorkload, Desired], Awaitable[Prepared]]
 """Pins the image, renders the service and chooses the actuator. Services of stacks have their own implementation."""
 
 
@@ -165,7 +165,7 @@ class ServiceBackend:
         loading = ""
         if may_wait or (pins_image and not spec.stack and is_awaited(asked, record)):
             loading = await self._readiness.pending_image(cluster, spec.image, world, pins=pins_image)
-        workload = Workload(
+        workload = ServiceWorkload(
             spec,
             cluster,
             Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes),
@@ -197,7 +197,7 @@ class ServiceBackend:
         self,
         asked: SpecDocument,
         document: SpecDocument,
-        workload: Workload,
+        workload: ServiceWorkload,
         prepared: Prepared,
         world: Sequence[SpecDocument],
         *,
@@ -223,7 +223,9 @@ class ServiceBackend:
         hold = prepared.desired.hold or refusal or nowhere or unreachable or missing or loading
         if not hold and may_wait:
             hold = await self._awaited_nodes(document, record, engine, cluster, world)
-        moves = "" if hold or not is_newer(document, record) else await self._readiness.moves(cluster, world)
+        moves = (
+            "" if hold or not has_unsettled_template(document, record) else await self._readiness.moves(cluster, world)
+        )
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         waits = is_awaited(asked, record)
         desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
@@ -232,7 +234,7 @@ class ServiceBackend:
         return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
 
     def _unknown_cluster(
-        self, document: SpecDocument, record: Record, workload: Workload, world: Sequence[SpecDocument]
+        self, document: SpecDocument, record: Record, workload: ServiceWorkload, world: Sequence[SpecDocument]
     ) -> str:
         """Return the error of an unknown cluster, or "". It is an error only before the service has been created."""
         is_known = document.removed or bool(record.made_in) or (workload.engine is not None and bool(workload.cluster))
@@ -272,7 +274,9 @@ class ServiceBackend:
             before_acting=partial(self._pins.carry_out, user, plan),
         )
 
-    async def _prepare(self, asked: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
+    async def _prepare(
+        self, asked: SpecDocument, record: Record, workload: ServiceWorkload, desired: Desired
+    ) -> Prepared:
         """Implements Prepare for a workload that belongs to no stack."""
         document = as_begun(asked)
         spec = workload.spec
@@ -309,7 +313,9 @@ class ServiceBackend:
         )
         return Prepared(record, replace(desired, fingerprint=made), actuator, missing, refusal)
 
-    async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
+    async def _last_complete(
+        self, document: SpecDocument, record: Record, workload: ServiceWorkload
+    ) -> ServiceWorkload | None:
         """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
         if record.settled == document.generation or document.removed or workload.spec.restart.once:
             return None
@@ -439,7 +445,7 @@ def _grace_before(document: SpecDocument) -> float | None:
     return before[0].stop_grace_s if before and isinstance(before[0], WorkloadSpec) else None
 
 
-async def _version_refusal(workload: Workload) -> str:
+async def _version_refusal(workload: ServiceWorkload) -> str:
     """The fields for which the Swarm is too old. The manager is asked only if the spec has a newer field."""
     if workload.engine is None or not newer_fields(workload.spec, swarm=True):
         return ""
@@ -478,7 +484,7 @@ async def _ids(
     return await rounds.shared(engine, ask) if wanted else {}
 
 
-async def _lingering(resolved: Resolved, workload: Workload) -> Resolved:
+async def _lingering(resolved: Resolved, workload: ServiceWorkload) -> Resolved:
     """Keep a deleted workload while its containers stop, also after a restart of skep. Others wait for its data."""
     if workload.engine is None or not service_spec.writes_to_data(workload.spec):
         return resolved

@@ -18,7 +18,7 @@ from skep.model.state import Life
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import is_readable, spec_of
 
-PATIENCE_S = 5.0
+LIST_IMAGES_TIMEOUT_S = 5.0
 """How long a machine may take to list its images."""
 
 _UNBUILT = "Images lists the image, but this host lacks it: build or pull it on this host"
@@ -51,7 +51,7 @@ class GroupImages:
 
         async def lacks(machine: str) -> bool:
             try:
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(LIST_IMAGES_TIMEOUT_S):
                     return bool(await copier.outdated_images(machine, [image]))
             except (SkepError, TimeoutError):
                 return machine in healthy

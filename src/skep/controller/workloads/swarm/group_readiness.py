@@ -23,7 +23,7 @@ from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
-STANDSTILL_S = 60.0
+GROUP_IDLE_MAX_S = 60.0
 """Services stop waiting for a group that has been idle for this long.
 
 A new machine has joined by then, and any other obstacle may be permanent.
@@ -90,7 +90,7 @@ class GroupReadiness:
         spec = spec_of(document.spec)
         if self._images is None or not isinstance(spec, GroupSpec) or not lists(spec, image):
             return False
-        state = await self._observations.standing(document.key)
+        state = await self._observations.key_state(document.key)
         seen = _seen_of(document, state)
         drifts = {image_drift(listed) for listed in spec.images if same_image(listed, image)}
         is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
@@ -103,7 +103,7 @@ class GroupReadiness:
 
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
-        state = await self._observations.standing(document.key)
+        state = await self._observations.key_state(document.key)
         if state.seen is not None and state.seen.observed.elsewhere:
             return False
         under_way = {e.kind for e in state.record.ledger.entries}
@@ -117,7 +117,7 @@ class GroupReadiness:
         needs_user = seen is not None and (
             _only_data_is_left(seen) or any(n.kind in _NEEDS_USER for n in seen.plan.notes)
         )
-        return not needs_user and self._idle_s(document) < STANDSTILL_S
+        return not needs_user and self._idle_s(document) < GROUP_IDLE_MAX_S
 
     def _idle_s(self, document: SpecDocument) -> float:
         """Return how long the group has been idle in this generation."""
@@ -143,7 +143,7 @@ def _seen_of(document: SpecDocument, state: KeyState) -> LastReconcile | None:
     return seen if seen is not None and seen.desired.generation == document.generation else None
 
 
-def is_newer(document: SpecDocument, record: Record) -> bool:
+def has_unsettled_template(document: SpecDocument, record: Record) -> bool:
     """Whether the template differs from the settled one. False for a new workload and after a rollback."""
     if document.removed or not record.settled:
         return False

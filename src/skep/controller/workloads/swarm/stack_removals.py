@@ -12,7 +12,7 @@ from skep.controller.loop.reconciler import backup_hold
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.workloads.swarm.actuator import Timers, service_named
-from skep.controller.workloads.swarm.workload import Workload
+from skep.controller.workloads.swarm.workload import ServiceWorkload
 from skep.model.engine import Service
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key, Kind
@@ -69,7 +69,7 @@ class StackRemovals:
         self._timers = timers
 
     async def check(
-        self, stack: SpecDocument, workload: Workload, record: Record, *, is_expected: bool
+        self, stack: SpecDocument, workload: ServiceWorkload, record: Record, *, is_expected: bool
     ) -> tuple[Record, str]:
         """Return the record with `seen_on` and `vanished`, and the reason to hold the workload, if any.
 
@@ -85,7 +85,7 @@ class StackRemovals:
             self._clusters.doubt(workload.cluster)
             return record, str(error)
 
-    async def _may_be_renamed(self, stack: SpecDocument, workload: Workload) -> bool:
+    async def _may_be_renamed(self, stack: SpecDocument, workload: ServiceWorkload) -> bool:
         """Whether a deploy that the store does not know may have given the missing service's data to another one."""
         engine = workload.engine
         spec = workload.spec
@@ -94,7 +94,7 @@ class StackRemovals:
         return await has_newer_service(self._catalog, stack, await _labelled(stack, engine))
 
     async def _check(
-        self, stack: SpecDocument, workload: Workload, record: Record, is_expected: bool
+        self, stack: SpecDocument, workload: ServiceWorkload, record: Record, is_expected: bool
     ) -> tuple[Record, str]:
         """Note that the service exists, or else decide whether it was removed alone or with its whole stack."""
         engine = workload.engine

@@ -32,13 +32,13 @@ from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
-from skep.controller.workloads.swarm.workload import SLOT, Workload
+from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
 from skep.model.engine import PinnedImage, Service, is_job
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.service_drain import halts_on_failure, is_updating, leaving
+from skep.model.service_drain import halts_on_failure, is_updating, with_nodes_excluded
 from skep.model.service_stop import is_stopped
 from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -173,7 +173,7 @@ ORPHAN_REMOVED = "the service was removed outside skep, and is in no stack file"
 
 @dataclass(frozen=True, slots=True)
 class ServiceDeploy:
-    """The inputs of one reconcile, in addition to `Workload`.
+    """The inputs of one reconcile, in addition to `ServiceWorkload`.
 
     spec: the desired service spec, with names instead of IDs.
     networks: IDs by name.
@@ -211,7 +211,9 @@ class StackServices:
     timers: Timers
     """Shared with the backend, which drops those of a deleted service."""
 
-    async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
+    async def prepare(
+        self, document: SpecDocument, record: Record, workload: ServiceWorkload, desired: Desired
+    ) -> Prepared:
         """Implements `backend.Prepare` for a stack's service: pin its image, render it, and notice outside removals."""
         spec = workload.spec
         engine = workload.engine
@@ -262,7 +264,7 @@ class StackServices:
     def _hash(self, login: str | None) -> str:
         return self.secrets.keyed_hash(login) if login else ""
 
-    async def _pin(self, document: SpecDocument, record: Record, workload: Workload) -> Record:
+    async def _pin(self, document: SpecDocument, record: Record, workload: ServiceWorkload) -> Record:
         """Pin the image once for each deploy. An adoption keeps the running image, even if its tag has moved."""
         spec = workload.spec
         engine = workload.engine
@@ -302,7 +304,7 @@ def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
     return bool(stack.fault) or any(one.name == name for one in stack_of(stack.spec).contents.services)
 
 
-def _is_server(workload: Workload, stack: SpecDocument | None) -> bool:
+def _is_server(workload: ServiceWorkload, stack: SpecDocument | None) -> bool:
     """Whether exit code 0 is a failure of the service. It is none if another service awaits that exit.
 
     Without a file that tells whether the service is awaited, its completion stands.
@@ -314,7 +316,9 @@ def _is_server(workload: Workload, stack: SpecDocument | None) -> bool:
     return origin_of(workload.spec).service not in stack_of(stack.spec).contents.awaited
 
 
-async def _was_removed(workload: Workload, deploy: ServiceDeploy, record: Record, *, lacks_objects: bool) -> bool:
+async def _was_removed(
+    workload: ServiceWorkload, deploy: ServiceDeploy, record: Record, *, lacks_objects: bool
+) -> bool:
     """Whether another tool has removed the service. The ledger shows this, unless skep does not create it again."""
     is_expected = deploy.settled and not deploy.yielded
     if deploy.orphaned or (is_expected and lacks_objects):
@@ -348,7 +352,7 @@ class StackServiceActuator(ServiceActuator):
 
     def __init__(
         self,
-        workload: Workload,
+        workload: ServiceWorkload,
         deploy: ServiceDeploy,
         clusters: ClusterRegistry,
         clock: Clock,
@@ -358,7 +362,7 @@ class StackServiceActuator(ServiceActuator):
         super().__init__(workload, clusters, clock, rng, timers)
         self._deploy = deploy
 
-    async def _find(self, engine: Engine, workload: Workload) -> Service | None:
+    async def _find(self, engine: Engine, workload: ServiceWorkload) -> Service | None:
         if self._deploy.claimed:
             return await service_named(engine, workload.spec.name)
         return await super()._find(engine, workload)
@@ -514,7 +518,7 @@ class StackServiceActuator(ServiceActuator):
         spec = workload.with_restart(stack_service.update_spec(live.spec, desired, changed, force=force))
         await advance(Phase.BEGUN)
         spec = await self._pinned(found, spec, replaces=replaces or force)
-        spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
+        spec = with_nodes_excluded(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
         await self._send(found, tasks, spec, advance, reason)
 
 

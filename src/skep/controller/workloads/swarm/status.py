@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 
-from skep.model.engine import ENDED, EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
 from skep.model.json import value_at
 from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
@@ -76,7 +76,7 @@ def trouble_of(
         worst = max(_ORDER, key=lambda kind: (kinds[kind], -_ORDER.index(kind)))
         return _most_common([found for found in now if found.kind is worst])
     down = [(error, tasks[-1]) for tasks in places.values() if (error := _error_since_last_run(tasks))]
-    if retried := [error for error, last in down if last.desired_state in LIVE]:
+    if retried := [error for error, last in down if last.desired_state in WANTED_STATES]:
         return _most_common([Trouble(None, error) for error in retried])
     earlier = (t.error for tasks in places.values() for t in tasks if t.error and t.state in FAILED)
     return _most_common([Trouble(None, error, is_over=True) for error in [error for error, _ in down] or earlier])
@@ -100,7 +100,7 @@ def _since_recovery(tasks: Sequence[Task]) -> Sequence[Task]:
 
 def _error_since_last_run(tasks: Sequence[Task]) -> str:
     """The replica's newest error that no running or orderly ended task has followed. Its node's faults come last."""
-    since = takewhile(lambda t: t.state != "running" and t.state not in ENDED - FAILED, reversed(tasks))
+    since = takewhile(lambda t: t.state != "running" and t.state not in ENDED_STATES - FAILED, reversed(tasks))
     errors = [t.error for t in since if t.error and t.state in FAILED]
     return min(errors, key=is_node_fault, default="")
 
@@ -138,7 +138,7 @@ def _last_crash(places: Iterable[Sequence[Task]], since_s: float, wall_s: float)
     if not crashes:
         return None
     task, last = max(crashes, key=lambda pair: pair[0].since_s)
-    is_over = last.desired_state not in LIVE or (last.runs and wall_s - last.since_s >= LASTING_MAX_S)
+    is_over = last.desired_state not in WANTED_STATES or (last.runs and wall_s - last.since_s >= LASTING_MAX_S)
     return Crash(task.id, task.since_s - task.created_s, is_over)
 
 
@@ -246,7 +246,7 @@ def counted(
     if service.job_iteration is not None and spec.mode == "replicated":
         tasks = [replace(t, slot=t.slot + 1) for t in tasks]  # The slots of a replicated job start at 0.
     last = _last(tasks)
-    live = {place_of(t) for t in tasks if t.desired_state in LIVE}
+    live = {place_of(t) for t in tasks if t.desired_state in WANTED_STATES}
     # The last tasks of the replicas that Swarm has not started again.
     over = [t for place, t in last.items() if place not in live and t.desired_state == "shutdown"]
     exited, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
@@ -339,7 +339,7 @@ def is_miscounted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -
     replicas = value_at(service.spec, "Mode", "Replicated", "Replicas")
     if not isinstance(replicas, int) or spec.restart.once or service.update_state not in ("", "completed"):
         return False
-    kept = len({t.slot for t in tasks if t.desired_state in LIVE})
+    kept = len({t.slot for t in tasks if t.desired_state in WANTED_STATES})
     return kept > replicas or (kept < replicas and not (spec.restart.may_complete or has_restart_limit(spec)))
 
 
@@ -357,7 +357,7 @@ def running_on(tasks: Sequence[Task], nodes: Sequence[Node]) -> Sequence[Task]:
 
 def _is_stopping(task: Task) -> bool:
     """Whether the task was told to stop and still runs."""
-    return task.state in ("starting", "running") and task.desired_state not in LIVE
+    return task.state in ("starting", "running") and task.desired_state not in WANTED_STATES
 
 
 def _starts_first(service: Service) -> bool:
@@ -392,7 +392,7 @@ def _is_updated(service: Service, task: Task) -> bool:
 
 def _awaits_tasks(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:
     """Whether Swarm has yet to create the tasks of a new service, or of one that a user has started."""
-    return not any(spec.restart.once or t.desired_state in LIVE or _is_current(service, t) for t in tasks)
+    return not any(spec.restart.once or t.desired_state in WANTED_STATES or _is_current(service, t) for t in tasks)
 
 
 def _wanted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: Sequence[Node], given_up: int) -> int:
@@ -406,7 +406,7 @@ def _wanted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: 
     if spec.mode == "global" and spec.restart.once:
         return max(1, len({t.node_id for t in tasks}))
     if spec.mode == "global":
-        return given_up + len({t.node_id for t in tasks if t.desired_state in LIVE})
+        return given_up + len({t.node_id for t in tasks if t.desired_state in WANTED_STATES})
     return spec.count
 
 
@@ -481,14 +481,14 @@ def _job_result(task: Task, reachable: Collection[str]) -> str:
     """A job task's result. Empty while it should run, or while a reachable node is stopping it."""
     if task.state == "complete":
         return "complete"
-    if not _is_stopped(task) or (task.state not in ENDED and task.node_id in reachable):
+    if not _is_stopped(task) or (task.state not in ENDED_STATES and task.node_id in reachable):
         return ""
     return "failed" if task.state in ("failed", "rejected") else "shutdown"
 
 
 def _is_stopped(task: Task) -> bool:
     """Whether Swarm stopped the task before it completed."""
-    return task.desired_state not in LIVE and task.state != "complete"
+    return task.desired_state not in WANTED_STATES and task.state != "complete"
 
 
 def _release_tasks(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> Mapping[Place, Sequence[Task]]:
@@ -497,7 +497,9 @@ def _release_tasks(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) 
     newest = _template_of_release(service, tasks)
     for task in sorted(tasks, key=lambda t: t.created_s):
         # A template that is applied again still has tasks from its earlier rollout.
-        is_past = service.update_state == "updating" and task.state in ENDED and task.since_s < service.update_began_s
+        is_past = (
+            service.update_state == "updating" and task.state in ENDED_STATES and task.since_s < service.update_began_s
+        )
         if task.template in ("", newest) and not is_past:
             told.setdefault(place_of(task), []).append(_with_reason(spec, task))
     return told

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.controller.workloads.swarm.status import FAILED
-from skep.model.engine import ENDED, LIVE, Node, Service, Task
+from skep.model.engine import ENDED_STATES, WANTED_STATES, Node, Service, Task
 from skep.model.service_stop import is_barred, is_stopped, wants_tasks
 from skep.model.service_update import last_tasks, may_complete
 from skep.model.state import Health, Life, Member
@@ -18,9 +18,11 @@ def unended(service: Service, tasks: Sequence[Task]) -> list[Task]:
     """The tasks that have a container, or may still get one. `tasks` include those of a job's earlier runs."""
 
     def may_start(task: Task) -> bool:
-        return task.desired_state in LIVE and not is_barred(service, task)
+        return task.desired_state in WANTED_STATES and not is_barred(service, task)
 
-    return [task for task in tasks if task.state not in ENDED and (task.state not in _UNASSIGNED or may_start(task))]
+    return [
+        task for task in tasks if task.state not in ENDED_STATES and (task.state not in _UNASSIGNED or may_start(task))
+    ]
 
 
 def needs_stop(service: Service, tasks: Sequence[Task], *, has_completed: bool) -> bool:
@@ -31,7 +33,9 @@ def needs_stop(service: Service, tasks: Sequence[Task], *, has_completed: bool) 
     if is_stopped(service.spec) or is_scheduled(service.spec):
         return wants_tasks(service.spec)
     last = last_tasks(service, tasks) if may_complete(service) else ()
-    exits = [task.state == "complete" or (task.state in FAILED and task.desired_state not in LIVE) for task in last]
+    exits = [
+        task.state == "complete" or (task.state in FAILED and task.desired_state not in WANTED_STATES) for task in last
+    ]
     return not (has_completed or (exits and all(exits))) or bool(unended(service, tasks))
 
 

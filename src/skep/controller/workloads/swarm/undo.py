@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.workloads.swarm.status import UNDONE, place_of
-from skep.model.engine import EXITED_STATES, LIVE, Service, Task
+from skep.model.engine import EXITED_STATES, WANTED_STATES, Service, Task
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
@@ -72,7 +72,7 @@ def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
     with any replica, without counting the replicas that the previous update stopped.
     """
     made = (service.template, service.placement)
-    newest = [t for t in tasks if t.desired_state in LIVE and (t.template, t.placement) == made]
+    newest = [t for t in tasks if t.desired_state in WANTED_STATES and (t.template, t.placement) == made]
     serving = {place_of(t) for t in tasks if t.runs}
     if service.update_state != "updating" or not serving:
         return False
@@ -86,7 +86,7 @@ def is_mixed(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a replica has a running old task and a waiting new one. Resending the template would stop the old one."""
     return any(
         any(t.runs and t.template != service.template for t in place)
-        and any(t.desired_state in LIVE and not t.runs and t.template == service.template for t in place)
+        and any(t.desired_state in WANTED_STATES and not t.runs and t.template == service.template for t in place)
         for place in _places(tasks)
     )
 
@@ -167,7 +167,7 @@ async def until_restored(engine: Engine, service: Service, clock: Clock) -> None
 
 def is_restored(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether all replicas run the service's template."""
-    live = [t for t in tasks if t.desired_state in LIVE]
+    live = [t for t in tasks if t.desired_state in WANTED_STATES]
     return all(t.runs and t.template in ("", service.template) for t in live) and _has_all(service, live)
 
 

@@ -22,7 +22,7 @@ SLOT = "service"
 
 
 @dataclass(frozen=True, slots=True)
-class Workload:
+class ServiceWorkload:
     """The inputs of one reconcile.
 
     engine: a manager, or None while the cluster is unreachable.
@@ -58,7 +58,7 @@ class Workload:
     accepted_s: float = 0.0
     spec_ms: int = 0
     has_run: bool = False
-    last_complete: "Workload | None" = None
+    last_complete: "ServiceWorkload | None" = None
     awaits_image: bool = False
     group_images: GroupImages | None = None
     memory_kills: MemoryKills | None = None
@@ -69,7 +69,7 @@ class Workload:
     settled: int = 0
     is_server: bool = False
 
-    def as_server(self) -> "Workload":
+    def as_server(self) -> "ServiceWorkload":
         """Mark the workload as a server.
 
         A server never completes, even if an earlier version of skep has recorded that.

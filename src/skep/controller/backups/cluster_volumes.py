@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.marks import Marks
-from skep.controller.backups.stops import Stops
+from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
@@ -20,7 +20,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import running_revisions
 from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
-from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.controller.workloads.swarm.stops import needs_stop, unended
 from skep.model.engine import ClusterKind, Container, EngineState, Node, Service
@@ -35,9 +35,9 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer, StoredTransfers, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes import local_volumes, volumes_on
-from skep.planner.backups import plans, turns
-from skep.planner.backups.observation import TransferObservation, User, guarded_volumes, watched_nodes, will_start
-from skep.planner.backups.plans import EngineVolumes, Route
+from skep.planner.backups import dependency_order, plans
+from skep.planner.backups.observation import TransferObservation, VolumeUser, guarded_volumes, watched_nodes, will_start
+from skep.planner.backups.plans import EngineVolumes, TransferRoute
 from skep.planner.backups.records import concerns, disturbs, keeps_stopped, mounted
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
@@ -61,12 +61,12 @@ class _Declared:
     """A workload that a transfer concerns. Its `user` lacks what only the cluster can tell."""
 
     spec: WorkloadSpec
-    user: User
+    user: VolumeUser
     is_job: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class ClusterVolumes:
     """Reads and changes the volumes of clusters, for the plans and the steps of transfers.
 
     find_node: takes a node's name and cluster, and returns its ID.
@@ -82,7 +82,7 @@ class Places:
     find_node: Callable[[str, str], Awaitable[str]]
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
-    stops: Stops
+    stops: StopChecks
 
     # --- Requests
 
@@ -112,7 +112,7 @@ class Places:
         declared = await self.pins.declared(cluster)
         return [spec for spec in declared if self.observations.made_in(spec.key) in ("", cluster)]
 
-    async def route(self, request: TransferRequest, cluster: str) -> Route:
+    async def route(self, request: TransferRequest, cluster: str) -> TransferRoute:
         """Find the volumes and nodes of a request."""
         await self.marks.recall(cluster)
         if (engines := await self.engine_volumes(cluster)) is not None:
@@ -201,8 +201,8 @@ class Places:
         graph: dict[str, tuple[Dependency, ...]] = {}
         for stack in sorted({user.spec.stack.stack for user in users.values() if user.spec.stack}):
             if (document := await self.catalog.get(Key(Kind.STACK, stack))) and not document.fault:
-                graph.update(turns.graph_of(running_revisions(document)))
-        return turns.dependants_of(users, graph)
+                graph.update(dependency_order.graph_of(running_revisions(document)))
+        return dependency_order.dependants_of(users, graph)
 
     async def _declared(self, stored: StoredTransfer) -> dict[str, _Declared]:
         """The workloads that the transfer concerns, by name, as the store knows them."""
@@ -218,7 +218,7 @@ class Places:
                     found[spec.name] = _Declared(spec, user, _is_job(stored, spec))
         return found
 
-    async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> User:
+    async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> VolumeUser:
         """Judge a workload from its spec and its last reconcile, without a look at the cluster."""
         record = await self.observations.record(document.key)
         seen = self.observations.seen(document.key)
@@ -229,11 +229,14 @@ class Places:
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
         is_job = _is_job(stored, spec) or bool(record.ledger.completed)
         has_damaged_volume = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
-        return User(
+        return VolumeUser(
             spec.name,
             is_managed=not is_unmanaged,
             is_wanted=should_run and not is_job and not has_damaged_volume,
-            is_releasing=should_run and not is_job and record.begun > record.settled and is_newer(document, record),
+            is_releasing=should_run
+            and not is_job
+            and record.begun > record.settled
+            and has_unsettled_template(document, record),
             is_unsettled=document.removed or (has_replicas and not is_unmanaged and not has_noticed),
             is_bystander=not disturbs(stored, spec),
         )
@@ -249,13 +252,13 @@ class Places:
         # `of` hides the damage that another active transfer may mend.
         return [document for document in others if records.of(document.cluster, document.volume).damage]
 
-    def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[User]:
+    def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[VolumeUser]:
         """The runs that the transfer waits for. Later ones wait for it."""
         if stored.transfer.step not in _BEFORE_STOP:
             return
         for runs in filter(None, map(self.runs.known, workloads)):
             earlier = (run for run in runs.history.runs if run.state.is_active and run.created_s <= stored.since_s)
-            yield from (User(run.name, is_busy=True) for run in earlier)
+            yield from (VolumeUser(run.name, is_busy=True) for run in earlier)
 
     async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
         """Observe a transfer's volumes in a Swarm."""
@@ -275,11 +278,11 @@ class Places:
         return TransferObservation(
             users,
             task_ids,
-            nodes={node.id: plans.closed_why(node) for node in data.nodes},
+            nodes={node.id: plans.why_closed(node) for node in data.nodes},
             pins=homes,
             labels={name: node.id for node in data.nodes for name in volumes_on(node) if homes.get(name) == node.id},
             strays={pin.volume: pin.strayed_to for pin in pins if pin.strayed_to},
-            loose=[service.name for service in _unconstrained(data, transfer.volumes)] if may_constrain else (),
+            unconstrained=[service.name for service in _unconstrained(data, transfer.volumes)] if may_constrain else (),
             placement_fault=placement_fault,
             targets_lack_volumes=targets_lack_volumes,
         )
@@ -302,7 +305,7 @@ class Places:
                 return False
         return True
 
-    async def _unmanaged_containers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[User]:
+    async def _unmanaged_containers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[VolumeUser]:
         """The running containers that mount the volumes and belong to no service, so that no stop would reach them.
 
         Only a node's own engine shows them. A copy needs no way to that engine, so a node without one is passed over.
@@ -316,7 +319,7 @@ class Places:
                     if engine := await self.engine_of(stored.transfer.cluster, node):
                         found += _mounting_containers(await engine.containers({}), stored)
         return [
-            User(f"container {container.name}", is_managed=False, is_active=True)
+            VolumeUser(f"container {container.name}", is_managed=False, is_active=True)
             for container in found
             if TASK_LABEL not in container.labels and container.state not in _ENDED
         ]
@@ -333,7 +336,7 @@ class Places:
             name = container.labels.get(WORKLOAD_LABEL) or self._adopter(container, declared)
             runs = container.state not in _ENDED
             if RUN_LABEL in container.labels:
-                users[container.name] = User(container.name, is_active=runs, is_busy=runs)
+                users[container.name] = VolumeUser(container.name, is_active=runs, is_busy=runs)
             elif name in declared:
                 user = users[name]
                 restart = with_restart(declared[name].spec).restart
@@ -349,7 +352,7 @@ class Places:
             elif name and await self.catalog.get(Key(Kind.WORKLOAD, name)):
                 continue  # the transfer does not concern its workload, so it only reads
             else:
-                users[container.name] = User(
+                users[container.name] = VolumeUser(
                     f"container {container.name}", is_managed=False, is_active=runs, is_up=runs
                 )
             container_ids.add(container.id)
@@ -402,7 +405,7 @@ def _service_users(
     mounting: Sequence[Service],
     declared: Mapping[str, _Declared],
     homes: Mapping[str, str],
-) -> list[User]:
+) -> list[VolumeUser]:
     """The users for the services that mount the volumes, and in a stack also for those that only depend on them."""
     is_stack = bool(stored.transfer.stack)
     # For the order of a stack's stop, its tasks count on every node that is not down.
@@ -421,7 +424,7 @@ def _service_user(
     declared: Mapping[str, _Declared],
     nodes: Collection[str],
     pins: Mapping[str, str],
-) -> User:
+) -> VolumeUser:
     """Judge a service from its tasks on these `nodes`, and from its workload if it has one.
 
     `pins` has the ID of each volume's node.
@@ -433,7 +436,7 @@ def _service_user(
     is_up = any(task.runs and (not homes or task.node_id in homes) for task in tasks)
     is_job = RUN_LABEL in service.labels or (workload is not None and workload.is_job)
     is_managed = is_job or any(service.name == canary_name(name) for name in declared)
-    user = workload.user if workload else User(service.name, is_managed=is_managed)
+    user = workload.user if workload else VolumeUser(service.name, is_managed=is_managed)
     return replace(
         user,
         is_active=bool(unended_tasks),

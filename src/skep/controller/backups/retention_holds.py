@@ -26,7 +26,7 @@ from skep.store.documents import spec_of
 
 
 @dataclass(frozen=True, slots=True)
-class RestoredKeeps:
+class RetentionHolds:
     """Begins and ends the holds on retention, which are stored with each repository's upkeep.
 
     It goes by the specs alone, since the settings may get their clusters and repositories back only later.

@@ -11,7 +11,7 @@ from skep.planner.backups.steps import StopCheck
 
 
 @dataclass(frozen=True, slots=True)
-class Stops:
+class StopChecks:
     """Keeps a transfer's stop from deleting files in anonymous volumes, and saves the services' logs before it.
 
     `save_logs` takes the names of workloads.

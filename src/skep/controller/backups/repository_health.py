@@ -1,6 +1,6 @@
 """Stores what a restic job shows about its repository: damage, or its loss.
 
-`planner/backups/findings.py` decides.
+`planner/backups/repository_health.py` decides.
 """
 
 from collections.abc import Callable
@@ -14,13 +14,13 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.model.errors import RefusedError
 from skep.model.restic import Cause, JobFailure, JobState, Order, Repository
 from skep.model.upkeep import UpkeepRecord
-from skep.planner.backups import findings
+from skep.planner.backups import repository_health
 from skep.planner.backups.upkeep import node_of
 from skep.ports import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class RepositoryHealth:
     """Listens to the outcomes of all restic jobs, and notes a repository that is damaged, emptied or replaced.
 
     `is_plain` says whether a cluster consists of plain Engines.
@@ -39,7 +39,7 @@ class Findings:
         new = UpkeepRecord(repository.name, now_s)
         with suppress(RefusedError):  # an unreadable record stops only the repository's upkeep, which reports it
             if failure and failure.cause is Cause.DAMAGED:
-                damaged = partial(findings.with_damage, message=failure.message, now_s=now_s)
+                damaged = partial(repository_health.with_damage, message=failure.message, now_s=now_s)
                 await self.documents.update(new.name, new, damaged)
             elif state.repository_id or (failure and failure.cause is Cause.NO_REPOSITORY):
                 await self._note_id(repository, order, new, state.repository_id)
@@ -52,17 +52,23 @@ class Findings:
         """
 
         def address_of(cluster: str, node: str) -> str:
-            return findings.address_of(repository, cluster, node, is_plain=self.is_plain(cluster))
+            return repository_health.address_of(repository, cluster, node, is_plain=self.is_plain(cluster))
 
         if not (address := address_of(order.cluster, order.node)):
             return
         backups = (record.last_good or record.lost_backup for record in self.transfers.all())
         named = (backup for backup in backups if backup and backup.repository == repository.name)
         there = [backup for backup in named if address_of(backup.cluster, backup.source_id) == address]
-        lost = findings.lost_id(await self.documents.get(new.name) or new, address, id, has_backups=bool(there))
+        lost = repository_health.lost_id(
+            await self.documents.get(new.name) or new, address, id, has_backups=bool(there)
+        )
         for backup in there:
-            await self.transfers.change(backup.cluster, backup.volume, lambda now: findings.with_loss(now, id, lost))
+            await self.transfers.change(
+                backup.cluster, backup.volume, lambda now: repository_health.with_loss(now, id, lost)
+            )
         for last in filter(None, (record.last_good or record.lost_backup for record in self.stacks.all())):
             if (last.repository, address_of(last.cluster, node_of(last))) == (repository.name, address):
-                await self.stacks.change(last.stack, lambda now: findings.with_loss(now, id, lost))
-        await self.documents.update(new.name, new, lambda now: findings.with_id(now, address, id, lost, new.checked_s))
+                await self.stacks.change(last.stack, lambda now: repository_health.with_loss(now, id, lost))
+        await self.documents.update(
+            new.name, new, lambda now: repository_health.with_id(now, address, id, lost, new.checked_s)
+        )

@@ -7,8 +7,8 @@ import pytest
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents, StackService
 from skep.model.transfers import Dependant
-from skep.planner.backups import steps, turns
-from skep.planner.backups.observation import User
+from skep.planner.backups import dependency_order, steps
+from skep.planner.backups.observation import VolumeUser
 from tests.planner.backups.test_steps import NOW_S, STOPPED, UP, at, seen
 
 STARTING = replace(STOPPED, is_starting=True)
@@ -25,17 +25,19 @@ def starting(need: Dependency, waited_s: float):
     [
         (HEALTHY, UP, 0, True),
         (HEALTHY, STARTING, 599, False),
-        (HEALTHY, User("db"), 0, True),
+        (HEALTHY, VolumeUser("db"), 0, True),
         (Dependency("db"), STARTING, 59, False),
         (Dependency("db"), STARTING, 60, True),
         (Dependency("db"), STOPPED, 60, False),
         (replace(HEALTHY, required=False), STOPPED, 59, False),
         (replace(HEALTHY, required=False), STOPPED, 60, True),
-        (Dependency("db", "completed"), User("db", is_busy=True), 60, False),
-        (Dependency("db", "completed"), User("db"), 0, True),
+        (Dependency("db", "completed"), VolumeUser("db", is_busy=True), 60, False),
+        (Dependency("db", "completed"), VolumeUser("db"), 0, True),
     ],
 )
-def test_a_dependant_starts_when_its_condition_is_met(need: Dependency, db: User, waited_s: int, starts: bool) -> None:
+def test_a_dependant_starts_when_its_condition_is_met(
+    need: Dependency, db: VolumeUser, waited_s: int, starts: bool
+) -> None:
     turn = steps.advance(starting(need, waited_s), seen(db))
     assert turn.queued == () if starts else turn == steps.Wait("waiting for db to be ready before starting web")
 
@@ -59,4 +61,6 @@ def stack(**needs: str) -> StackSpec:
     ],
 )
 def test_dependants_come_from_all_revisions_that_may_run(revisions: list[StackSpec], expected: list[str]) -> None:
-    assert [dependant.name for dependant in turns.dependants_of(["s_db"], turns.graph_of(revisions))] == expected
+    assert [
+        dependant.name for dependant in dependency_order.dependants_of(["s_db"], dependency_order.graph_of(revisions))
+    ] == expected

@@ -14,7 +14,7 @@ from graphlib import CycleError, TopologicalSorter
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer
-from skep.planner.backups.observation import TransferObservation, User
+from skep.planner.backups.observation import TransferObservation, VolumeUser
 
 GRACE_S = 60.0
 """The time to become healthy for a dependency that is optional, or need only have started.
@@ -88,7 +88,7 @@ def awaited(stored: StoredTransfer, observed: TransferObservation, waited_s: flo
     users = {user.name: user for user in observed.users}
 
     def is_met(need: Dependency) -> bool:
-        user = users.get(need.service) or User(need.service)
+        user = users.get(need.service) or VolumeUser(need.service)
         has_yet_to_complete = need.condition == "completed" and user.is_busy
         if user.name in stored.queued or has_yet_to_complete:
             return False
