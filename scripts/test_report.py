@@ -1,5 +1,6 @@
-"""Summarise the JUnit reports in a folder: test_report.py FOLDER prints the tests that did not pass, counts, and whether
-a real Terraform or OpenTofu was tested. It writes the times of the files and the slowest tests to FOLDER/times.txt.
+"""Summarise the JUnit reports in a folder: test_report.py FOLDER prints the tests that did not pass, counts, and
+whether a real Terraform or OpenTofu was tested. It writes the times of the files and the slowest tests to
+FOLDER/times.txt.
 
 Each report is named after its stage. Exits 1 if a test failed or was skipped, or if none ran.
 """

@@ -89,8 +89,7 @@ class LookupCalls:
         """The platforms that an image runs on, or none if they are unknown.
 
         A pulled image may be multi-platform, and only its registry knows all platforms. An image of the containerd
-        store
-        was built or loaded if its registry does not know its digest.
+        store was built or loaded if its registry does not know its digest.
         """
         if image in self._platforms:
             return self._platforms[image]

@@ -52,9 +52,8 @@ class ObjectCalls:
         """Whether a config or secret has this content.
 
         A Swarm never returns a secret's value, but it rejects an update that would change the value. It checks the
-        value
-        before the version. An update of version 0 therefore always fails, and its error tells whether the value is the
-        same.
+        value before the version. An update of version 0 therefore always fails, and its error tells whether the value
+        is the same.
         """
         encoded = b64encode(content).decode()
         if data.kind == "config":

@@ -3,8 +3,8 @@
 A Swarm stops the tasks of a drained node before it starts their successors. A constraint that keeps a service off the
 node makes its update replace the replicas there, and no others, at the workload's pace (semantics.md N14).
 
-`with_nodes_excluded` adds the constraint and `with_nodes_allowed` removes it. A label on the service records the nodes and the original
-UpdateConfig, so a move can be undone even after a crash. `skep.node_drain` sends the updates.
+`with_nodes_excluded` adds the constraint and `with_nodes_allowed` removes it. A label on the service records the nodes
+and the original UpdateConfig, so a move can be undone even after a crash. `skep.node_drain` sends the updates.
 """
 
 import json
@@ -105,8 +105,7 @@ def is_updating(service: Service) -> bool:
     """Whether an update or its rollback is in progress.
 
     skep's own jobs have no releases. Swarm reports a sealed one (planner/runs/copies.py) as `updating` for ever,
-    because
-    it fits no node.
+    because it fits no node.
     """
     return service.update_state in ("updating", "rollback_started") and RUN_LABEL not in service.labels
 

@@ -102,8 +102,7 @@ class Disks:
         """Sweep one node, measure it again, and announce the result.
 
         An automatic cleaning ends once the disk has enough room. It measures whenever it may have removed enough,
-        because
-        the sizes of images overstate what a removal frees.
+        because the sizes of images overstate what a removal frees.
         """
         before = self._state(site).reading
         unmeasured: list[int] = []  # the sizes of the images removed since the last measurement

@@ -157,8 +157,7 @@ class RepositoryDeliveries:
         """Create the repository.
 
         Two creations at once can damage it. So the job's name follows from the repository, and a repeated delivery
-        takes
-        over the job of an interrupted one.
+        takes over the job of an interrupted one.
         """
         if await self._replaces_password(self.repositories[candidate.name], offer):
             raise RefusedError(

@@ -311,7 +311,7 @@ class StackTransferDriver:
         return StackTransferFacts(leftovers=leftovers)
 
     async def _forget_jobs(self, stored: StoredStackTransfer) -> None:
-        """Remove each step's job by its name. After `ScratchCleaner.remove`, this mainly drops its progress from memory."""
+        """Remove each step's job by its name. By now, this mainly drops its progress from memory."""
         for step in stored.steps:
             if step.kind in APP_STEPS:
                 await self._app_jobs.remove(app_order(stored, step))

@@ -1,7 +1,7 @@
 """Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again.
 
-A `NeededImage` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the registry and
-calls again with the answer.
+A `NeededImage` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the
+registry and calls again with the answer.
 """
 
 import re

@@ -142,8 +142,7 @@ def _choose_backup(findings: RebuildFacts, volume: str) -> Fill | None:
     """Choose a volume's backup: the one whose restore has begun, or else the newest.
 
     Both sets and single snapshots count, since a policy may have changed its kind. But a member of a set prefers the
-    set,
-    which matches the stack's other volumes.
+    set, which matches the stack's other volumes.
     """
     covers = [cover for cover in findings.missing if cover.volume == volume]
     earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))

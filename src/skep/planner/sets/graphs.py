@@ -74,8 +74,7 @@ def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
     """Add the steps of a backup.
 
     The dumps come before the files, so that each row of a database finds the upload that it names. They are saved to
-    the
-    repository only after the services have started again, to keep the stop short.
+    the repository only after the services have started again, to keep the stop short.
     """
     dumps = [part for part in parts if part.service]
     for part in dumps:

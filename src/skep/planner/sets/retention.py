@@ -42,8 +42,7 @@ def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: S
     """The IDs of the sets that stay because of the stack's transfers. `before` is from before the listing.
 
     These are the sets of transfers that may have run during the listing, the last good one, and the last that a drill
-    has
-    proven. The proven set cannot wait for a drill to fail: `keep` would have forgotten it by then.
+    has proven. The proven set cannot wait for a drill to fail: `keep` would have forgotten it by then.
     """
     ended = {transfer.id for transfer in before.transfers if not transfer.is_active}
     drills = (transfer.state for transfer in now.transfers if transfer.kind is StackTransferKind.DRILL)
@@ -96,8 +95,7 @@ def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> 
     """The sets that stay, perhaps with repeats.
 
     The rules are applied three times: to all sets, to the whole ones, and to the whole ones that precede no release. So
-    a
-    broken set or that of a release stays as long as any other would, but takes no other's place.
+    a broken set or that of a release stays as long as any other would, but takes no other's place.
     """
     whole = [backup for backup in newest_first if backup.is_whole]
     regular = [backup for backup in whole if backup.reason is not SetReason.RELEASE]

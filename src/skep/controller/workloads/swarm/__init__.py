@@ -2,8 +2,7 @@
 
 Swarm calls a replica's container a *task*. A *release* is a new template and its rollout. *Drift* is a difference from
 the spec that skep did not cause, and a *repair* is the update that removes it. A *server* is a service that should
-never
-exit, but that Swarm leaves down after exit code 0.
+never exit, but that Swarm leaves down after exit code 0.
 
 Read `backend.py` first. It pins the image, renders the service into a `Workload` (`workload.py`), and finds the reasons
 to wait. `actuator.py` observes the service as one member, and sends its updates. `status.py` derives the counts and

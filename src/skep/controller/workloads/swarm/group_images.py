@@ -67,9 +67,8 @@ class GroupImages:
         """Return the images that a new machine needs besides `Images`, to take over the replicas of workloads.
 
         Their current and settled revisions count. The result has the IDs of pinned builds, and images that have left
-        both
-        `Images` and their workload's spec: that workload's release waits for the group's drains, which wait for its old
-        replicas to run elsewhere.
+        both `Images` and their workload's spec: that workload's release waits for the group's drains, which wait for
+        its old replicas to run elsewhere.
         """
         stored = await self._catalog.get(group.key)
         past = [spec_of(one.spec) for one in stored.history if is_readable(one.spec)] if stored else []
