@@ -1,6 +1,6 @@
 """The JSON of the API: field names, and the response schemas, which are generated from the model's dataclasses.
 
-Field names are camelCase, and the suffix `_s` becomes `Seconds`.
+Field names are camelCase, and the suffix `_s` becomes `Seconds`. A *view* is a dataclass that the API returns.
 """
 
 import asyncio
@@ -62,7 +62,11 @@ ENCODED_AT_ONCE = 250
 
 
 async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
-    """A JSON array of dataclasses of one type, in pieces. The response schemas would take ten times as long."""
+    """Encode dataclasses of one type as a JSON array, in pieces, so that other tasks can run in between.
+
+    This bypasses the response schemas, which would take ten times as long. A nested dataclass gets its JSON field names
+    only in a field of the type `X | None`.
+    """
     if not items:
         yield b"[]"
         return
@@ -70,7 +74,7 @@ async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
     keys = list(map(json_name, names))
     values = attrgetter(*names)
     view: type = type(items[0])
-    nested = _optional_parts(view)
+    nested = _optional_dataclass_fields(view)
     for at in range(0, len(items), ENCODED_AT_ONCE):
         if at:
             await asyncio.sleep(0)
@@ -85,7 +89,7 @@ async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
 
 
 @lru_cache(maxsize=64)
-def _optional_parts(view: type) -> list[tuple[str, type[BaseModel]]]:
+def _optional_dataclass_fields(view: type) -> list[tuple[str, type[BaseModel]]]:
     """The JSON name and schema of each field that holds another dataclass or None."""
     hints = {name: get_args(hint)[0] for name, hint in get_type_hints(view).items() if isinstance(hint, UnionType)}
     return [

@@ -1,6 +1,8 @@
-"""The segments of a store in a Swarm: immutable configs, which the writer merges and collects in the background.
+"""Keeps the bulk of skep's key-value store in Swarm configs, and compacts them in the background, like an LSM tree.
 
-A *run* is a batch of changes, stored in one or more segments. Its *weight* is its size before compression.
+A *run* is a batch of changes. It is encrypted and split into *segments*, each an immutable config. Its *weight* is its
+size before compression. A *commit*, in `swarm.py`, replaces the list of runs with one compare-and-set. A merged run
+counts only once a commit lists it, so an interrupted merge leaves only unused segments behind.
 """
 
 import asyncio
@@ -43,6 +45,7 @@ class Segments:
         self._prefix = prefix
 
     async def write(self, entries: Entries, until: int) -> Run:
+        """Store the changes up to the commit with the sequence number `until` as a new run."""
         ids = []
         for content in await self._cipher.seal_run(entries):
             ids.append(await self._managers.write(partial(self._create, content)))
@@ -53,7 +56,7 @@ class Segments:
         return self._cipher.open_run([await self._managers.read(partial(_content, id)) for id in run.segments])
 
     async def existing(self) -> set[str]:
-        """The IDs of all segments. Docker lists configs with their content, so this takes the engine's own timeout."""
+        """The IDs of all segments. This can be slow, because Docker lists configs with their content."""
         configs = await self._managers.preferred.cluster_objects("config")
         ours = [config for config in configs if config.labels.get(STORE_LABEL) == self._controller]
         return {config.id for config in ours if config.name.startswith(self._prefix)}
@@ -74,7 +77,8 @@ async def _content(id: str, engine: Engine) -> bytes:
 class Proposal:
     """Background work that the next commit completes.
 
-    `merged` takes the place of the runs `replaced`. `suspects` are garbage unless that commit refers to them.
+    `merged` takes the place of the runs `replaced`. `suspects` are the IDs of segments that may be unused. They are
+    garbage unless that commit refers to them.
     """
 
     replaced: tuple[Run, ...] = ()
@@ -90,18 +94,20 @@ class Proposal:
 
 
 class Compactor:
-    """Merges runs and removes unused segments, one task at a time, during one unbroken series of commits by this
-    server.
+    """Merges runs and removes unused segments, one task at a time.
+
+    Its work holds for one *series*: this server's successful commits, with no other commit in between.
 
     A segment is removed only if it existed before a commit began, and that commit has succeeded without it. No later
-    commit can add it: a commit that was on its way has lost its compare-and-set, and a merge ends with its series.
+    commit can add it: a commit that was on its way has lost its compare-and-set, and `abandon` drops a pending merge
+    when the series breaks.
     """
 
     def __init__(self, segments: Segments) -> None:
         self._segments = segments
         self._task: asyncio.Task[Proposal] | None = None
         self._commits_to_scan = 0
-        self._is_damaged = False
+        self._is_damaged = False  # a needed segment is missing, so the next merge rewrites all runs from memory
 
     def proposal(self) -> Proposal:
         """The result of a finished task. Call it when a commit begins, and then either `committed` or `abandon`."""
@@ -174,7 +180,9 @@ class Compactor:
 
 
 def merge_start(runs: Sequence[Run]) -> int:
-    """The first of the runs to merge, or their number. A run joins once the newer ones have half of its weight.
+    """The index from which the runs, oldest first, are to be merged, or `len(runs)` if no merge is due.
+
+    A run joins a merge once the newer runs together have half of its weight.
 
     Weights therefore fall geometrically: the number of runs, and of rewrites of a change, is logarithmic.
     """

@@ -1,4 +1,8 @@
-"""Sends the secrets of the folder's repositories to the leader, which tests them before any job uses them."""
+"""The part of `skep install` that delivers the secrets of restic repositories, such as their passwords.
+
+The installation's folder declares the repositories. The leader, the skep server in charge, opens each one with its new
+secrets before any backup uses them. If that fails, the previous secrets stay in effect.
+"""
 
 from base64 import b64encode
 
@@ -12,7 +16,7 @@ from skep.model.installed import RepositoryChange
 PATH = "/v1/installation/repositories"
 
 DELIVERY_S = 600.0
-"""The timeout for each repository. The leader may wait two minutes for each of two jobs, and twice for transfers."""
+"""The timeout for each repository. The leader may open it, create it, and wait twice for the transfers that use it."""
 
 _PLANNED = {
     RepositoryChange.ADD: "open it with its secrets, or create it",
@@ -29,21 +33,28 @@ _DONE = {
 
 
 def plan_repositories(client: Client | None, settings: FolderSettings, *, may_create: bool = True) -> list[str]:
-    """A line for each repository that needs a delivery. If no installed leader responds, all may need one."""
+    """The plan's line for each repository that would change. Without the leader's answer, all are listed as new.
+
+    `may_create` is false for `skep install --restore`, which only opens repositories.
+    """
     changes = dict.fromkeys(sorted(settings.repositories), RepositoryChange.ADD)
-    doubts = []
+    warnings = []
     if client:
         try:
             changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
         except CommandError as error:
-            if is_outage(error):  # A server that is still to be adopted refuses the request.
-                doubts.append(f"The repositories could not be compared with the server's: {plain(str(error))}")
+            # A refusal needs no warning: it is expected from a server that `skep install` has yet to take over.
+            if is_outage(error):
+                warnings.append(f"The repositories could not be compared with the server's: {plain(str(error))}")
     texts = _PLANNED if may_create else _PLANNED | _ONLY_OPENED
-    return [f"repository {name}: {texts[change]}" for name, change in changes.items()] + doubts
+    return [f"repository {name}: {texts[change]}" for name, change in changes.items()] + warnings
 
 
 def deliver_repositories(client: Client, settings: FolderSettings, *, may_create: bool = True) -> dict[str, str]:
-    """Print the changes, and return the failures by repository. The leader must have these settings already."""
+    """Send the secrets, print the changes, and return the failures by repository.
+
+    The leader must have these settings already. The request is repeated while no leader responds.
+    """
     timeout_s = DELIVERY_S * max(1, len(settings.repositories))
     failures = {}
     body = {**_body(settings), "mayCreate": may_create}

@@ -6,6 +6,9 @@ count. A *drill* is a trial restore into temporary *scratch volumes*. To load or
 of the service on an isolated network. One backup, restore or drill is a *stack transfer*: a stored graph of
 steps. Its *owner ID* is unique, and is in the names and labels of all that it creates.
 
+Several skep servers may share one *store*, skep's own database, and only the *leader* among them acts. A *rebuild*,
+`skep install --restore`, brings the data of a lost installation back to a new Swarm.
+
 Read `driver.py` first. The decisions are pure functions in `planner/sets/`; this package observes and acts.
 
 - `transfers.py` takes a request, has `plans.py` plan or refuse it, and stores the transfer.

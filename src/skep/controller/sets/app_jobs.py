@@ -161,8 +161,10 @@ class AppJobs:
     async def _original_service(self, order: AppOrder) -> Original:
         """Find the service whose image and settings the job takes, and the command for its role.
 
-        The live service comes first, then its stored workload, and then the stack file, which may already be the next
-        release that waits for this backup. Raises RejectedError if neither declares commands for the service.
+        The command comes from the service's stored workload, or else from the stack file. The file comes last, because
+        it may already be the next release, which waits for this backup. Raises RejectedError if neither has commands.
+
+        The image and settings are those of the live service. If that is missing or stopped, the declared ones apply.
         """
         workload = await self._catalog.get(Key(Kind.WORKLOAD, f"{order.stack}_{order.service}"))
         stack = await self._catalog.get(Key(Kind.STACK, order.stack))
@@ -199,12 +201,15 @@ class AppJobs:
             raise RejectedError(f"{app_outcomes.subject(order)} cannot start: {missing}")
         return with_ids(body, names)
 
-    async def _create_helper(self, order: AppOrder, chore: Chore, volume: str, words: Sequence[str] = ()) -> None:
-        """Create the order's helper job, which does `chore` on `volume`. `words` are further arguments."""
+    async def _create_helper(self, order: AppOrder, chore: Chore, volume: str, arguments: Sequence[str] = ()) -> None:
+        """Create the order's helper job, with further `arguments` for its script.
+
+        The `chore` "open" creates `volume` and makes it writable. "check" looks for the loaded data in it.
+        """
         async with self._jobs.manager(order.cluster) as manager:
             image = await self._image.reference(order.cluster, manager, is_urgent=True)
         labels = self._labels(order, _HELPER)
-        body = app_requests.chore_service(chore, order.name + _HELPER, order.node, volume, image, labels, words)
+        body = app_requests.chore_service(chore, order.name + _HELPER, order.node, volume, image, labels, arguments)
         await self._driver(order, _HELPER).create(Job(order.cluster, body))
 
     def _labels(self, order: AppOrder, suffix: str = "") -> Mapping[str, str]:
@@ -245,8 +250,8 @@ class AppJobs:
 
     async def _failure_while_finishing(self, order: AppOrder) -> JobFailure | None:
         """Why the stop or check of a copy is given up, if so: its node takes no tasks, or it takes too long."""
-        closed = await self._jobs.closed_node(order.cluster, order.node)
-        return closed or self._check_stall(order, JobState(has_started=True))
+        node_failure = await self._jobs.closed_node(order.cluster, order.node)
+        return node_failure or self._check_stall(order, JobState(has_started=True))
 
     async def _progress(self, order: AppOrder, part: JobPart | None) -> JobState:
         """The state of a job that has not ended. It fails if it cannot start on its node, or if it stalls."""
@@ -254,8 +259,8 @@ class AppJobs:
             state = JobState(has_started=True, done_bytes=await self._done_bytes(order, part))
         else:
             state = JobState(detail=part.detail if part else "")
-        closed_node = await self._jobs.closed_node(order.cluster, order.node) if state.detail else None
-        return replace(state, outcome=closed_node or self._check_stall(order, state))
+        node_failure = await self._jobs.closed_node(order.cluster, order.node) if state.detail else None
+        return replace(state, outcome=node_failure or self._check_stall(order, state))
 
     async def _done_bytes(self, order: AppOrder, part: JobPart) -> int:
         """The bytes of the dump that a command has written or read. Its log is read at most once in PROGRESS_S."""

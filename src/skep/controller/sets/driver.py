@@ -98,7 +98,8 @@ class StackTransferDriver:
             if work is None:
                 work = JobWork(stored, self._clock)
                 if self._is_shared:
-                    # A former leader may have just asked for a copy on a real volume. `_clean` waits for that request.
+                    # A former leader may have just asked Docker for a service that loads a dump into a real volume.
+                    # Note these jobs as possibly late, so that `_clean` waits until no such request can arrive.
                     work.doubt(*(job_name(stored, step) for step in graphs.copies_on_real_volumes(stored)))
                 self._tasks.start(key, work)
             elif work.stored != stored:
@@ -152,7 +153,8 @@ class StackTransferDriver:
     async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """Collect the states of the running steps' jobs, and read the stack if the decision depends on it.
 
-        Stops and removals happen here too: they are repeated until they show their result, which is the observation.
+        Despite its name, this also acts in the steps ABORT, CLEAN and FINISH. Each cycle repeats their stops and
+        removals, and the result of those calls is the observation.
         """
         transfer = stored.transfer
         if transfer.step is StackStep.ABORT:
@@ -160,7 +162,8 @@ class StackTransferDriver:
             return StackTransferFacts()
         if transfer.step is StackStep.CLEAN:
             if stored.is_rebuild:
-                return StackTransferFacts()  # its services wait for it, so it ends first and cleans up afterwards
+                # The services start only after this restore, so it ends now. `_clean_after_end` cleans up later.
+                return StackTransferFacts()
             return await self._clean(stored, work)
         jobs: dict[int, JobState | None] = {}
         for step in stored.running:
@@ -234,7 +237,7 @@ class StackTransferDriver:
         """Announce a transfer's end as an event, or log that it has reached another step."""
         if after and not after.transfer.is_active:
             await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
-            self._cluster_volumes.clusters.announce(before.cluster)  # a deploy or a group may have waited
+            self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
 
@@ -319,7 +322,7 @@ class StackTransferDriver:
                 await self._restic_jobs.remove(self._restic_order(stored, step))
 
     async def _clean_after_end(self, stored: StoredStackTransfer, work: _Work) -> None:
-        """Continue the clean-up of a transfer that has ended before it. Once that is done, drop the stored steps."""
+        """Continue the clean-up of a transfer that has already ended. Once all is clean, drop the stored steps."""
         has_cluster = stored.transfer.cluster in await self._cluster_volumes.clusters.names()
         with suppress(UnavailableError, NotReadyError):  # the next cycle tries again
             leftovers = (await self._clean(stored, work)).leftovers if has_cluster else ""

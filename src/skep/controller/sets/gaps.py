@@ -25,7 +25,7 @@ class GapFinder:
     """Lists a cluster's gaps from stored specs and from what the caller has observed. It calls no engine.
 
     last_backups: gives the last good backup of each volume of a cluster.
-    has_folder: skep was installed from a folder. A rebuild deploys only the stacks of that folder.
+    has_folder: skep was installed from a folder of settings and stack files. A rebuild deploys only these stacks.
     """
 
     catalog: SpecCatalog
@@ -68,7 +68,7 @@ class GapFinder:
             elif isinstance(spec, WorkloadSpec) and not document.owner:
                 workloads.append(spec)
             else:
-                continue  # a group, or a workload that its stack has added already
+                continue  # a group of machines, or a workload that its stack has added already
             if self.has_folder and document.delivery is None:
-                foreign.append(document.key)
+                foreign.append(document.key)  # it is not from the folder, so a rebuild would not deploy it
         return ClusterContents(stacks, workloads, self.repositories.values(), foreign=foreign)

@@ -122,7 +122,8 @@ class StackTransferPlanner:
     async def _plan_backup(self, stored: StoredStackTransfer, observed: StackObservation) -> Planned:
         """Plan a backup. A dump is written to its database's disk, so a lack of space there needs `force`."""
         stack = observed.stack
-        # A rebuilt site is paused, since it may be a rehearsal. It must not write to the real site's repository.
+        # After a rebuild, writes to repositories are paused. The rebuild may be a rehearsal, and the original
+        # installation may still use the same repository.
         if refusal := self.jobs.pause.refusal():
             raise RefusedError(refusal)
         volumes_plan = await self.volumes.plan(plans.volumes_request(stored, stack, plans.items_to_back_up(observed)))
@@ -149,14 +150,14 @@ class StackTransferPlanner:
         if isinstance(listing, JobFailure):
             raise _listing_error(repository, listing)
         backup = choice.chosen_set(listing, stack.cluster, stack.name, repository, at_s=request.at_s, id=request.set_id)
-        went_here = last_good is not None and last_good.repository == repository
+        is_last_good_here = last_good is not None and last_good.repository == repository
         wants_newest = not (request.set_id or request.at_s)
         if request.kind is DRILL and wants_newest:
-            plans.require_newest(listing, backup, last_good if went_here else None)
+            plans.require_newest(listing, backup, last_good if is_last_good_here else None)
         if request.kind is DRILL or request.set_id:
             return backup, []
         warnings = choice.passed_over(listing, backup, request.at_s)
-        if wants_newest and last_good and not went_here and last_good.set_s > backup.time_s:
+        if wants_newest and last_good and not is_last_good_here and last_good.set_s > backup.time_s:
             other = last_good.repository
             warnings.append(f"repository {other} has a newer set. To take it, add --from {other}")
         return backup, warnings
@@ -175,7 +176,7 @@ class StackTransferPlanner:
         if not is_rebuild:
             warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(observed, backup)]
             if not observed.revision and self.jobs.pause.is_on:
-                # A user restores by hand on a rebuilt site, before any service exists. The rebuild will start the
+                # A user restores by hand during a rebuild, before any service exists. The rebuild will start the
                 # images that the set has recorded, so the dumps must be loaded with these too.
                 recorded = recorded_images([backup], [*stack.services.values()]).items()
                 images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
@@ -189,7 +190,7 @@ class StackTransferPlanner:
 
         shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
         refusals = [f"{shortage}. Free some space there, or see `skep volume move`" for shortage in shortages]
-        # The snapshot of the overwritten data is a write to the repository, which a paused site must not make.
+        # The snapshot of the overwritten data is a write to the repository, and such writes may be paused.
         saves_old_data = not volumes_request.no_save and any(item.must_save for item in volumes_plan.items)
         if saves_old_data and (
             paused := self.jobs.pause.refusal("To replace the data with no way back, add --no-save")
@@ -203,7 +204,7 @@ class StackTransferPlanner:
     async def _plan_drill(
         self, request: StackTransferRequest, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet
     ) -> Planned:
-        """Plan a drill on the best nodes that are known to have room. It shares their disks with live data."""
+        """Plan a drill on the best nodes that are known to have room. A full disk would harm live data."""
         stack = observed.stack
         free_by_node: dict[str, int | JobFailure] = {}
         refusals: list[str] = []

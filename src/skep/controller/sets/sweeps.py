@@ -29,7 +29,7 @@ class _Sweep:
 
 
 class ScratchSweeper:
-    """Sweeps each Swarm that has sets when this server begins to lead, and after each stack transfer.
+    """Sweeps a Swarm after each stack transfer. A new leader also sweeps each Swarm whose stacks use backups.
 
     A cluster's task ends once it has been seen clean at a time when no late request can arrive any more.
     """
@@ -74,7 +74,7 @@ class ScratchSweeper:
         is_clean = False
         with suppress(UnavailableError, NotReadyError):
             is_clean = await self._scratch.sweep(sweep.cluster, self._is_unfinished)
-        if not is_clean:
+        if not is_clean:  # pause for a tenth of the time for which the cluster should have been clean
             overdue_s = began_s - sweep.late_until_s
             return min(PAUSE_MAX_S, max(PAUSE_MIN_S, overdue_s / 10))
         if began_s < sweep.late_until_s:

@@ -1,7 +1,7 @@
 """Takes the requests for backups, restores and drills of stacks, and answers questions about them.
 
 A request is planned, checked and stored here. `driver.py` then carries it out. A request comes from a user, a deploy,
-or a schedule. That of a schedule has a *due time*, which is stored with its outcome, so that it never runs twice.
+or a schedule. A schedule's request has a *due time*, which is stored with its outcome, so that it never runs twice.
 """
 
 import asyncio
@@ -107,7 +107,8 @@ class StackTransfers:
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError, UnavailableError) as error:
             is_scheduled = bool(request.due_s)
-            is_worth_retrying = isinstance(error, UnavailableError) and request.kind is BACKUP  # the scheduler does so
+            # The scheduler retries a backup that raises UnavailableError, so its due time must stay open.
+            is_worth_retrying = isinstance(error, UnavailableError) and request.kind is BACKUP
             if not is_scheduled or is_worth_retrying:
                 raise
             return await self._refuse_due_time(request, observed, error)
@@ -143,7 +144,8 @@ class StackTransfers:
         volumes = [member.volume for member in stack.members]
         if holder := volume_records.holder(stack.cluster, volumes, stack.name):
             return f"a {holder.kind} of its volumes was running"
-        # A volume without a pin has no node yet. If a search has found backups of it, its services do not start empty.
+        # A volume without a pin has no node yet. Before its first use, skep searches the repository for its backups.
+        # If there are any, its services wait for a restore instead of starting on an empty volume.
         unpinned = [volume for volume in volumes if volume not in observed.data.pins]
         searches = [volume_records.document(stack.cluster, volume).search for volume in unpinned]
         if any(search and search.snapshot_s for search in searches):
@@ -181,7 +183,7 @@ class StackTransfers:
 
     async def _add(self, request: StackTransferRequest, stored: StoredStackTransfer) -> StackTransfer:
         """Give a transfer its ID, store it and announce it. A repeated request returns its first transfer instead."""
-        earlier: list[StackTransfer] = []
+        earlier: list[StackTransfer] = []  # gets the first transfer if this request is a repeat
 
         def added(document: StoredStackTransfers) -> StoredStackTransfers:
             # Check again within the write, because another request may have been stored during the planning.

@@ -3,10 +3,15 @@
 Each of the three is a *transfer*: a stored state machine that copies data between nodes and a restic repository. Code
 calls its whole state `stored`, the part that users see `transfer`, and each of its volumes an `item`. A *pin* is the
 node label and constraint that keep a service with its data. A *mark* is a node label that says whether the node's copy
-is whole. A *set* is one backup of a whole stack.
+is whole. A *set* is one backup of a whole stack. A *pass* is one `restic backup` or `restic restore` of a volume.
 
-- A backup is safe because each pass saves only a *draft*. The last draft is confirmed as a backup only if the writers
-  were seen stopped throughout it, unless the user asks for `while: running`. At a deadline they start again regardless.
+The *store* is skep's own database. It *goes back in time* if it is lost, or restored from a backup. A *workload* is
+skep's stored spec of a service, and a *run* is one execution of a workload that is a job. A *release* is the rollout of
+a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* describes one restic job.
+
+- A backup is safe because each pass saves only a *draft*, a snapshot that is never restored. The last draft is
+  *confirmed*, or tagged as a backup, only if the writers were seen stopped throughout its pass, unless the user asks
+  for `while: running`. If the stop reaches its deadline, the backup fails and the writers start again.
 - A restore is safe because it first reads the wanted snapshot, saves the present data (unless `--no-save`), and reads
   that back. A failure returns to the saved data. If it cannot, the copy stays marked, and no service starts on it.
 - A move is safe because it never writes the source. The pin moves only once the target is complete, and no job can
@@ -16,7 +21,7 @@ is whole. A *set* is one backup of a whole stack.
 Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, and `observation.py` its inputs.
 
 - `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
-- `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has the sentences.
+- `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
 - `records.py` keeps each volume's stored document, and `marks.py` corrects it if the store has gone back in time.
 - `restic_requests.py`, `restic_output.py` and `restic_tags.py` alone know restic's commands, output and tags.
 - `members.py`, `policy_checks.py` and `rollbacks.py` deal with backup policies.

@@ -3,8 +3,8 @@
 A workload whose turn has not come is in the transfer's `queued`: it runs on during the stop, and stays stopped during
 the start. A job or a stopped service takes its turn like any other, so the order also holds across it.
 
-The conditions are those of `planner/stacks/stops.py`. A user's stop is stored with each workload, and this one only
-with its transfer.
+`planner/stacks/stops.py` orders a stop that a user asks for, by the same `depends_on` conditions. That stop is stored
+with each workload, whereas a transfer's stop is stored only with the transfer.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -17,9 +17,9 @@ from skep.model.transfers import Dependant, StoredTransfer
 from skep.planner.backups.observation import TransferObservation, VolumeUser
 
 GRACE_S = 60.0
-"""The time to become healthy for a dependency that is optional, or need only have started.
+"""How long dependants wait for the health of a dependency that is optional, or need only have started.
 
-Until it is healthy its name does not resolve, and its dependants had that name before the stop.
+They wait at all because Swarm resolves a service's name only once it is healthy, and it did resolve before the stop.
 """
 
 Graph = Mapping[str, tuple[Dependency, ...]]
@@ -27,7 +27,7 @@ Graph = Mapping[str, tuple[Dependency, ...]]
 
 
 def graph_of(revisions: Iterable[StackSpec]) -> Graph:
-    """The dependencies in all revisions of a stack that may be running. One that would close a cycle is left out."""
+    """Join the dependencies of a stack's revisions that may be running. A revision that closes a cycle is left out."""
     graph: dict[str, tuple[Dependency, ...]] = {}
     for stack in revisions:
         joined = dict(graph)
@@ -44,7 +44,7 @@ def graph_of(revisions: Iterable[StackSpec]) -> Graph:
 
 
 def dependants_of(names: Collection[str], graph: Graph) -> tuple[Dependant, ...]:
-    """The workloads that need any of these, also by way of others. Each lists only those of its needs that stop."""
+    """The workloads that depend on any of `names`, even indirectly. Each lists only its dependencies that stop."""
     stopped = set(names)
     while True:
         needing = {name for name, needs in graph.items() if any(need.service in stopped for need in needs)}

@@ -38,7 +38,7 @@ WENT_BACK = "skep's state was lost, or restored from a backup, during this trans
 """The error of a transfer that the store has lost track of."""
 
 _COMPLETE = ("pinned", "undone")
-"""The values of an item's `fill` with which the target's copy is whole."""
+"""The values of an item's `fill` with which the target's copy is whole. Otherwise it is "" (untouched) or "partial"."""
 
 
 def _stamp(transfer: Transfer) -> int:
@@ -52,8 +52,8 @@ def _stamp(transfer: Transfer) -> int:
 def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tuple[str, str], Mark]:
     """The marks that must be set before anything is done for this state of a transfer, by node ID and volume.
 
-    The copy that services leave is a fallback until they have run well on the new one. A volume that only jobs mount
-    gets no fallback, because no service could end that trial.
+    The copy that services leave is a fallback until they have run on the new one for TRIAL_S, which is their *trial*. A
+    volume that only jobs mount gets no fallback, because no service could end that trial.
     """
     transfer = stored.transfer
     states: dict[tuple[str, str], CopyState] = {}
@@ -64,12 +64,13 @@ def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tup
         starts_on_earlier_data = (
             transfer.step is TransferStep.START and item.home_id == target_id and not item.was_partial
         )
-        if item.awaits and is_pinning:  # it gets its pin now, and its data only with a later restore
+        if item.awaits and is_pinning:  # the volume gets its pin now, but its dump is loaded only by a later restore
             states[target_id, item.volume] = CopyState.PARTIAL
         elif item.fill and not item.awaits:
             states[target_id, item.volume] = CopyState.WHOLE if item.fill in _COMPLETE else CopyState.PARTIAL
         elif starts_on_earlier_data:
-            # Nothing was written. But its saved data is outdated from now on, so no older store may resume from that.
+            # Nothing was written, but the services now change the data, so the saved snapshot becomes outdated.
+            # The mark keeps a store that has gone back in time from resuming the transfer with that snapshot.
             states[target_id, item.volume] = CopyState.WHOLE
         leaves_home = item.home_id not in ("", target_id)
         if is_pinning and leaves_home and item.volume in served:
@@ -139,7 +140,8 @@ def _is_outdated(stored: StoredTransfer, item: TransferItem, node: Node) -> bool
     if not is_own_on_target:
         return mark.transfer_ms > _stamp(transfer)  # a later transfer has run
     if not (item.fill or item.awaits):
-        # The store knows of no write. Only the way back marks a copy that was not written.
+        # The store knows of no write. A transfer marks an unwritten copy only after a failure, when it starts the
+        # services again. So the store is behind unless it knows of that failure.
         return not stored.outcome
     return mark.state is not CopyState.PARTIAL and item.fill not in _COMPLETE  # only the mark knows of the end
 
@@ -168,7 +170,8 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:
     """Whether the stored transfer knows the node's copy better than its mark does.
 
-    It does if it is still at work on the copy, or has written it since. A Swarm can go back in time too.
+    It does if it is still at work on the copy, or has written it since the mark was set. A mark can be the outdated
+    one, because the Swarm's state, with its node labels, can be restored from a backup too.
     """
     transfer = stored.transfer
     here = (item for item in stored.items if item.volume == volume and stored.target_of(item)[0] == node.id)
@@ -229,5 +232,6 @@ def last_writer(transfers: Iterable[StoredTransfer], cluster: str, volume: str, 
     An empty `node_id` stands for any node.
     """
     spent = (job for stored in transfers if stored.transfer.cluster == cluster for job in stored.spent)
+    # A sealed job can never run again. This has nothing to do with the seal of a set.
     writers = (job for job in spent if job.step in RESTORES and not (job.is_sealed or job.has_ended))
     return next((job.name for job in writers if job.volume == volume and node_id in ("", job.node)), "")

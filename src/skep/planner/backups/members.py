@@ -83,9 +83,10 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class CoveredStack:
-    """A stack with a policy. `changed_s` is the wall time of its current revision.
+    """A stack with its backup policy and its volumes. `changed_s` is the wall time of its current revision.
 
-    services: the workloads that the members come from, by short name.
+    policy: has the defaults, and no repository, if the stack declares none.
+    services: the workloads that the members come from, by short name: `db` for `shop_db`.
     """
 
     cluster: str
@@ -158,7 +159,7 @@ def _exclusion_by_use(volume: str, stack: str, specs: Sequence[WorkloadSpec], pi
     users = [spec for spec in specs if any(mount.source == volume for mount in spec.mounts)]
     writers = [spec for spec in users if any(mount.source == volume for mount in data_mounts(spec))]
     if writers and not services_of(stack, writers):
-        return Exclusion.BORROWED  # its restore would take another application's data back
+        return Exclusion.BORROWED  # its restore would roll back another application's data
     is_pinned = bool(pin and pin.labelled) or any(volume in pinned_by(spec) for spec in writers)
     is_spread = any(spec.mode == "global" or (spec.count > 1 and not is_pinned) for spec in writers or users)
     return Exclusion.SCATTERED if is_spread else None

@@ -49,7 +49,7 @@ def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
 
 
 def left_behind(name: str, volumes: Iterable[TransferRecord], stacks: Iterable[StackTransferRecord]) -> Iterator[str]:
-    """The warnings for a repository that was just created, if volumes or stacks have backups under its name."""
+    """Warn that a newly created repository lacks the backups that volumes or stacks have made under its name."""
     owners = {
         "volume": [record.volume for record in volumes if record.last_good and record.last_good.repository == name],
         "stack": [record.stack for record in stacks if record.last_good and record.last_good.repository == name],

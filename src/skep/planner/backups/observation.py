@@ -19,7 +19,7 @@ class VolumeUser:
     is_up: it runs where the pin says.
     is_wanted: it should run all the time, apart from this transfer.
     is_busy: it is a job that runs, and would run again after a stop.
-    is_releasing: a start would finish or repeat a release.
+    is_releasing: the rollout of its newest spec has not succeeded, so a start would finish or repeat that.
     is_unsettled: its workload has not yet taken notice of the stop, or is being deleted. A removed service shows no
         tasks while its containers stop.
     is_bystander: it stops only because it depends on a user.
@@ -52,7 +52,7 @@ class TransferObservation:
     task_ids: the IDs of the tasks or containers that the users have had on the transfer's nodes, also of ended ones.
     nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
     pins: by volume, the ID of the node that its pin names.
-    labels: the same, only for the volumes whose node has the pin's label.
+    labels: like `pins`, but only for the volumes whose node already carries the pin's label.
     strays: by volume, another node on which a service has run without the data.
     unconstrained: the services that lack the pin's constraint, so that Swarm may start them on any node.
     placement_fault: why the services could no longer follow their volumes to the target.
@@ -91,7 +91,10 @@ def will_start(stored: StoredTransfer) -> bool:
 
 
 def given_up(stored: StoredTransfer, observed: TransferObservation) -> list[str]:
-    """The ended services that the restore of a stack leaves as they are, like a worker that ended with its database."""
+    """The services whose tasks have ended for good, like a worker that exited when its database failed.
+
+    The restore of a stack neither stops nor starts them. For any other transfer, the list is empty.
+    """
     if not (stored.transfer.stack and stored.transfer.kind is TransferKind.RESTORE):
         return []
     return sorted(user.name for user in observed.users if user.is_wanted and user.has_given_up)

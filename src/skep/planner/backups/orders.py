@@ -15,7 +15,7 @@ RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, Transfer
 EXCLUSIVE = frozenset(
     {TransferStep.INIT, TransferStep.LOCK, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY}
 )
-"""The steps that need the repository for themselves, and no volume."""
+"""The steps that must have the repository to themselves. Their jobs mount no volume of the transfer."""
 
 
 def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJob:
@@ -40,7 +40,7 @@ def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
 
 
 def set_of(stored: StoredTransfer) -> SetName | None:
-    """The set to which the snapshots belong, if this is the backup of a stack. They count once its seal names them."""
+    """The set to which the snapshots belong, if this is the backup of a stack. They are drafts until it is sealed."""
     transfer = stored.transfer
     return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
 
@@ -82,6 +82,6 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         action = restic.Init()
     elif step is TransferStep.MEASURE:
         action = restic.Measure(volume)
-    else:  # TIDY, and also LOCK: a discard needs the exclusive lock, so it shows that the lock can be had
+    else:  # TIDY discards the drafts. LOCK does so too, only to prove that restic's exclusive lock can be taken
         action = restic.Discard(volume)
     return action

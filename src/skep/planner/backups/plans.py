@@ -105,7 +105,7 @@ def repository_for(
 def repositories_with(
     request: TransferRequest, policy: BackupPolicy | None, record: TransferRecord, known: Collection[str]
 ) -> list[str]:
-    """Where else a restore looks for a volume's backups. The last one may have gone elsewhere, as with a move."""
+    """The further repositories that a restore searches: that of the volume's policy, and that of its last backup."""
     if request.repository and record.volume == request.volume:  # the user has decided for this volume
         return []
     of_policy = policy.to if policy else ""
@@ -244,7 +244,7 @@ def placement_faults(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -
 
 
 def node_changes(stored: StoredTransfer) -> list[Transfer]:
-    """Split a transfer by the nodes to which it has yet to take services. Each share has the volumes that go there."""
+    """A copy of the transfer for each node to which it has yet to move services, with the volumes that go there."""
     if stored.outcome or TransferStep.PIN not in stored.remaining_steps:
         return []
     targets = {item.volume: stored.target_of(item) for item in stored.items}
@@ -337,7 +337,7 @@ def route_on_engines(
 
 
 def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> EngineVolumes:
-    """The only engine that the request can mean. One that does not respond may have the volume, so that refuses it."""
+    """The only engine that the request can mean. Refuses if a candidate does not respond: it may have the volume."""
     named = [engine for engine in engines if request.node in ("", engine.source, engine.name)]
     if not named:
         raise NotFoundError(f"there is no engine {request.node}{did_you_mean(request.node, (e.name for e in engines))}")
@@ -356,7 +356,7 @@ def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> E
 
 
 def new_id(request: TransferRequest | StackTransferRequest, taken: Collection[str], now_s: float) -> str:
-    """The request's own ID, or else a free one such as `backup-20260102-030000`, in UTC. A second gets `-2`."""
+    """The request's own ID, or else one such as `backup-20260102-030000`, in UTC. If taken, it gets `-2` or more."""
     if request.id:
         return request.id
     stem = f"{request.kind}-{datetime.fromtimestamp(request.due_s or now_s, UTC):%Y%m%d-%H%M%S}"
@@ -537,7 +537,10 @@ def _restore_command(snapshot: Snapshot) -> str:
 
 
 def _passed_over(chosen: Snapshot, listed: Listing) -> Iterator[str]:
-    """Warn of the last backup of each earlier Swarm. A rebuilt one may have backed up an empty volume since."""
+    """Warn of the last backup of each other Swarm with this cluster's name, such as the one before a rebuild.
+
+    The user may want that backup: the rebuilt Swarm may have backed up an empty volume since.
+    """
     backups = (other for other in listed.snapshots if other.kind.is_backup and other.cluster == chosen.cluster)
     last_by_origin = {other.origin: other for other in sorted(backups, key=lambda other: other.time_s)}
     for origin, last in last_by_origin.items():
@@ -564,7 +567,7 @@ def _merged(listings: Mapping[str, Listing]) -> Listing:
         for name, listed in listings.items()
         for snapshot in listed.snapshots
     }
-    # All have the origin of this cluster, except that of a repository that does not exist yet, which has none.
+    # A listing's origin is the ID of this Swarm or Engine, or "" if its repository does not exist. `max` skips the "".
     return Listing(tuple(by_id.values()), max(listed.origin for listed in listings.values()))
 
 
@@ -611,7 +614,7 @@ def with_space(
 ) -> tuple[StoredTransfer, list[str]]:
     """Add each volume's size, and whether its target has data to save. Also returns the notes for the plan.
 
-    `sources` and `targets` have a measure for each item, but a restore has no `sources`. Raises RefusedError if the
+    `sources` and `targets` have a measurement for each item, but a restore has no `sources`. Raises RefusedError if the
     data cannot fit.
     """
     transfer = stored.transfer
@@ -680,7 +683,7 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
 
 
 def with_constraints_first(stored: StoredTransfer, observed: TransferObservation) -> StoredTransfer:
-    """Begin a move by pinning the services to the source, if Swarm could else start one on the unfinished copy."""
+    """Begin a move by pinning unconstrained services to the source, so that none starts on the unfinished copy."""
     if stored.transfer.kind is MOVE and observed.unconstrained:
         return replace(stored, steps=(TransferStep.CONSTRAIN, *stored.steps))
     return stored

@@ -136,9 +136,9 @@ def policy_notes(
     now_s: float,
     members: Collection[str] = (),
 ) -> Iterator[str]:
-    """Describe the backups of those of the volumes whose policy or outage changes with the cluster's workloads.
+    """Describe the backups of each of the `volumes` whose policy changes, or whose backup stops other services.
 
-    `members` belong to a stack's set afterwards.
+    `before` and `after` are the cluster's workloads. `members` are the volumes that belong to a stack's set afterwards.
     """
     old = _backups_by_volume(before)
     new = _backups_by_volume(after)

@@ -1,4 +1,8 @@
-"""Derives the problems of backups and repositories, and the advice for volumes whose node is gone."""
+"""Derives the problems of backups and repositories, and the advice for volumes whose node is gone.
+
+A *problem* is a fault that skep shows to users, with its cause and advice. A *setback* is the record of a chore's
+failures in a row. `upkeep.py` explains the chores.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -105,12 +109,12 @@ def _backup_problem(
 
 
 def failed_backups(record: TransferRecord) -> list[Transfer]:
-    """The backups that have failed since the last good one, newest first. Those of its stack are the stack's."""
+    """The backups that have failed since the last good one, newest first, without those of its whole stack."""
     good = record.last_good or record.lost_backup
     transfers = record.transfers
     if good and any(transfer.id == good.id for transfer in transfers):
         transfers = tuple(takewhile(lambda transfer: transfer.id != good.id, transfers))
-    elif good:  # it is a move that is stored with another volume
+    elif good:  # the good snapshot is from a move of several volumes, which is stored with the first of them
         transfers = tuple(transfer for transfer in transfers if transfer.created_s > good.created_s)
     own = (transfer for transfer in transfers if transfer.kind is TransferKind.BACKUP and not transfer.stack)
     return [backup for backup in own if backup.state is TransferState.FAILED]
@@ -238,7 +242,7 @@ def loss_problems(
 
 def hold_problems(record: UpkeepRecord, covered: Sequence[Covered]) -> list[ProblemView]:
     """The problem of the volumes and stacks whose retention waits for a deploy, if any does."""
-    if not (held := [user for user in covered if is_held(record, user)]):
+    if not (held := [subject for subject in covered if is_held(record, subject)]):
         return []
     titles = sorted(map(title_of, held))
     owners = sorted({*map(declared_by, held)})

@@ -31,7 +31,7 @@ KEPT = 10
 
 
 def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTransfers:
-    """Add a transfer, and drop the oldest ones that have no job left."""
+    """Add a transfer, and drop those beyond the newest KEPT of their category, unless they have jobs left to remove."""
     counts: Counter[object] = Counter()
     kept = []
     for stored in (new, *document.transfers):
@@ -54,7 +54,7 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
 
 
 def _with_copy_state(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
-    """Note the damage or the old copy that follows from the state of the target's copy."""
+    """Note the damage or the old copy that follows from `item.fill`, the state of the target's copy."""
     target_id, target = stored.target_of(item)
     if item.fill == "partial" and writes_live_copy(stored, item):
         if not document.damage:  # an earlier message stays, since it names the snapshot of the last whole data

@@ -22,7 +22,7 @@ UNKNOWN_ID = "unknown"
 def with_damage(record: UpkeepRecord, message: str, now_s: float) -> UpkeepRecord:
     """Note that a job has found the repository damaged, as if a check had failed.
 
-    The next check thus waits a day, because its lock would hold up restores and repairs.
+    That puts the next check off for a day (see `upkeep.retry_s`). Its lock would hold up restores and repairs.
     """
     if record.is_damaged:
         return record

@@ -1,6 +1,8 @@
 """Reads the progress and the outcome of a restic job from its exit code and its log.
 
 restic exits with 1 for many causes, and its JSON has only a message for them. No other module knows their wording.
+
+An *origin* is the ID of a Swarm or plain Engine. It tells apart clusters of the same name, as after a rebuild.
 """
 
 import json
@@ -28,7 +30,7 @@ TAIL = 40
 """The number of lines at the end of a log that hold the last progress, or the last errors."""
 
 FAILED_RESTORE_TAIL = 10_000
-"""The same for a failed restore. That goes on after damage, and ends with an error for each file that it lacks."""
+"""TAIL for a failed restore. restic goes on after damage, and ends with an error for each file that it lacks."""
 
 OPENINGS_MAX = 5
 """A job is given up after this many failed attempts to open or lock its repository, which take about 15 s.
@@ -63,7 +65,7 @@ _DAMAGE = re.compile(
 _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: no such file or directory")
 """The error for a file that was deleted during a backup.
 
-A link whose target could not be read does not count: it may be in the snapshot without one.
+The error for a symlink that could not be read does not match, because the snapshot may have that link without a target.
 """
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
 _FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
@@ -218,7 +220,7 @@ def repository_id(log: Sequence[LogLine]) -> str:
 
 
 def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[float, ...]:
-    """The times of the backups beside a confirmed one, from the same cluster and origin."""
+    """The times of the volume's backups from this cluster and origin, which a job lists after confirming a draft."""
     if not (isinstance(order.action, restic.Confirm) and isinstance(outcome, Snapshot)):
         return ()
     own = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin)
@@ -227,7 +229,7 @@ def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[f
 
 
 def sets_beside(outcome: Outcome, log: Sequence[LogLine]) -> tuple[BackupSet, ...]:
-    """The sets of the same cluster and origin as one that was sealed."""
+    """The stack's sets from this cluster and origin, which a job lists after sealing a set."""
     if not isinstance(outcome, BackupSet):
         return ()
     own = outcome.cluster, outcome.origin

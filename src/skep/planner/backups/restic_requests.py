@@ -95,14 +95,14 @@ exit $code
 
 Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume` or `read`. If the repository
 is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and SKEP_IDENTIFY
-print the repository's ID. It checks for a full disk itself, because that also swallows restic's message.
+print the repository's ID. It checks for a full disk itself, because restic's error cannot be logged on one.
 
 restic 0.18 replaces a file that has hard links by an empty one, and then writes only the parts that differed. So such
 files are removed before a restore, once a dry run has shown that the snapshot can be read.
 
 A read starts with an empty cache, because the node's would hide missing trees. `stats` loads the trees first, since
 `dump` crashes on a missing one. `dump` reports no progress, so the kernel's count of its output stands in. That is
-rounded to a MiB, or the requests of a job that is stuck would count.
+rounded down to a MiB, or else the network requests of a stuck job would count as progress.
 """
 
 
@@ -123,7 +123,7 @@ class JobInputs:
 
 
 def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
-    """The spec of the service that runs a job on a Swarm. Like that of a run, it has no job mode."""
+    """The spec of the service that runs a job on a Swarm: one replica that never restarts, not Swarm's job mode."""
     secrets = inputs.repository.secrets if inputs.repository else {}
     references: list[Json] = [
         {"SecretID": secret_ids[source], "SecretName": source, "File": _secret_file(variable)}
@@ -179,8 +179,9 @@ def _container(inputs: JobInputs, secrets: Mapping[str, str], entrypoint: str, a
 def _hostname(inputs: JobInputs) -> str:
     """The job's host name, which the jobs of one lane on one node share.
 
-    restic takes a lock for stale if it has this host's name, and its process is not in this container. So a job can
-    remove the lock of a killed one of its lane, and never that of a job that still runs.
+    A *lane* names jobs that never overlap on a node, such as those of one volume. restic treats a lock as stale if it
+    has this host's name, and its process is not in this container. So a job can remove the lock that a killed job of
+    its lane has left, and never the lock of a job that still runs.
     """
     order = inputs.order
     lane = order.lane if order.lane and order.node else order.name
@@ -216,7 +217,7 @@ def _listed_after(action: restic.Action) -> str:
 
 
 def _identifies(action: restic.Action) -> bool:
-    """Whether the job prints the repository's ID. That takes a call, so no job in an outage does."""
+    """Whether the job prints the repository's ID. No job in an outage does, as that costs another restic call."""
     is_backup = isinstance(action, restic.Confirm) and action.kind is SnapshotKind.BACKUP
     return is_backup or isinstance(action, restic.ListSnapshots | restic.ListSets | restic.Seal)
 
@@ -245,7 +246,8 @@ def _mounts(inputs: JobInputs) -> list[Json]:
         mounts.append({"Type": "bind", "Source": literal(inputs.repository.folder), "Target": _LOCAL})
     action = inputs.order.action
     if inputs.has_volume and (read := read_volume(action)):
-        # Docker creates a missing volume, and only then reads its options. This one makes the creation fail.
+        # Docker would create a missing volume, and reads the driver options only in that case. The invalid option
+        # MUST_EXIST makes that creation fail, so that no job takes a new, empty volume for the data.
         mounts.append({**_volume(*read, DriverConfig={"Options": {MUST_EXIST: "true"}}), "ReadOnly": True})
     if isinstance(action, restic.Restore | restic.CopyVolume):
         path = path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)

@@ -48,7 +48,7 @@ def set_tags(name: SetName) -> list[str]:
 
 
 def seal_tags(backup: BackupSet) -> list[str]:
-    """The tags of a set's seal, which are its manifest. They name each volume, so that its listing has the seal too."""
+    """The tags of a set's seal, which are its manifest. They name each volume, so a listing by volume finds it."""
     return [
         SEAL_TAG,
         *set_tags(backup.name),

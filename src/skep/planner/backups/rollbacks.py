@@ -42,10 +42,12 @@ def with_newest_policies(
 def with_newest_set(
     restored: Sequence[WorkloadSpec], covered: Sequence[WorkloadSpec], current: Sequence[WorkloadSpec]
 ) -> list[WorkloadSpec]:
-    """Keep the volumes that a stack's backup covers as they are in `covered`, its newest revision with a policy.
+    """Keep the same volumes in the stack's set as in `covered`, the stack's newest revision with a backup policy.
 
-    The commands of a dump go back with the image that they fit. A service without a dump keeps the newer one, or the
-    newer backups could not be loaded.
+    `current` are the stack's present workloads. A volume with its own policy there or in `covered` is no member.
+
+    The commands `dump`, `load` and `verify` are rolled back together with the image that they fit. If a restored
+    service has no `dump`, it keeps the newer commands, because the newer backups could not be loaded without them.
     """
     with_own_policy = {*backup_policies([*covered, *current])}
     members = {volume for spec in covered for volume in kept_volumes(spec)} - with_own_policy
@@ -53,6 +55,7 @@ def with_newest_set(
     newer_whiles = {pair for options in newer_options.values() for pair in options.whiles if pair[0] in members}
     already_dumped = {origin_of(spec).options.dump_of for spec in restored}
     outside = backup_policies(restored).keys() - members
+    # Each pair in `whiles` is a volume and its `while` setting: whether its writers stop for a backup.
 
     def with_members(spec: WorkloadSpec) -> WorkloadSpec:
         options = origin_of(spec).options

@@ -58,7 +58,7 @@ def earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer], ite
     targets = {item.volume: stored.target_of(item) for item in items}
     in_cluster = (owner for owner in (stored, *others) if owner.transfer.cluster == stored.transfer.cluster)
     for job in (job for owner in in_cluster for job in owner.spent):
-        may_write = job.step in RESTORES and not job.is_sealed
+        may_write = job.step in RESTORES and not job.is_sealed  # a sealed job can never run again
         if may_write and job.volume in targets:
             target_id, target = targets[job.volume]
             if job.node == target_id:
@@ -82,7 +82,7 @@ def unmanaged_refusal(observed: TransferObservation) -> str:
 
 
 def stop_obstacle(stored: StoredTransfer, observed: TransferObservation) -> str:
-    """Why the copy cannot succeed, or "". The services must then not be stopped for it, or need not stay so."""
+    """Why the copy cannot succeed, or "". There is then no point in stopping the services, or keeping them stopped."""
     for id, name in watched_nodes(stored).items():
         if trouble := node_trouble(observed, id, name):
             return trouble
@@ -102,7 +102,7 @@ def _placement_change(stored: StoredTransfer, observed: TransferObservation) -> 
 
 
 def why_copy_is_invalid(stored: StoredTransfer, observed: TransferObservation, term: int) -> str:
-    """Why the copy that is being made cannot count, or "". `term` is the present leader's."""
+    """Why the copy that is being made cannot count, or "". `term` changes with each new leader."""
     if change := _placement_change(stored, observed):
         return change
     if not stored.is_halted:  # the services are meant to run
@@ -141,7 +141,8 @@ def repository_conflict(
     needs_it_alone = step in EXCLUSIVE or will_lock_in_stop
     for other in (other for other in others if other.transfer.repository == repository):
         has_it_alone = other.transfer.step in EXCLUSIVE and bool(other.jobs)
-        # The other's services are stopped until it has had the lock alone. Only a second outage does not give way.
+        # The other's services stay stopped until it has had the exclusive lock, so it goes first, unless this
+        # transfer's services are stopped too.
         has_reserved_it = other.is_halted and _will_keep(other) and not stored.is_halted
         if has_it_alone or has_reserved_it or (needs_it_alone and _needs_shared_lock(other)):
             return f"waiting for {subject_of(other.transfer)} in repository {repository}"

@@ -98,7 +98,7 @@ def with_targets(
 def _given_node(
     survey: VolumeSurvey, group: Sequence[str], members: Sequence[TransferItem], named: Node | None
 ) -> Node | None:
-    """The node that is settled for a group: its earlier target, or its home, or the `named` one. None if it is free."""
+    """The node for a group of volumes: its earlier target, or its home, or the `named` one. None if skep may choose."""
     if planned := next((item for item in members if item.target_id), None):
         if node := survey.data.node(planned.target_id):
             return node
@@ -115,9 +115,9 @@ def _given_node(
 def _free_node(
     survey: VolumeSurvey, data: SwarmData, members: Sequence[TransferItem], seen: Mapping[str, VolumePresence]
 ) -> Node:
-    """Choose a node for a group as a deploy would.
+    """Choose a node for a group of volumes as a deploy would.
 
-    The node that the item's `target` prefers comes first, unless a node has one of the volumes already.
+    A node with the name in the item's `target` is preferred, unless some node has one of the volumes already.
     """
     unpinned = [item for item in members if not item.home_id]
     item = max(unpinned, key=lambda item: len(seen[item.volume].has), default=members[0])
@@ -159,14 +159,14 @@ def with_space(
 ) -> tuple[StoredTransfer, dict[str, int], list[str]]:
     """Note which of a restore's volumes exist and must be saved. Also returns the free bytes after it, and notes.
 
-    `spaces` are the measures on the targets, by volume. A new volume needs none if another one shows its node's disk.
-    The free bytes are by node ID. Raises RefusedError if the data cannot fit.
+    `spaces` are the measurements on the targets, by volume. A new volume needs none if another volume on its node has
+    one, which gives the free space. The free bytes are by node ID. Raises RefusedError if the data cannot fit.
     """
     items = {item.volume: item for item in stored.items}
     for volume, space in spaces.items():
         if isinstance(space, Space):
             items[volume] = replace(items[volume], is_new=not space.exists, must_save=needs_saving(stored, space))
-        else:  # without a measure, any volume that may exist is saved
+        else:  # without a measurement, any volume that may exist is saved
             items[volume] = replace(items[volume], must_save=not items[volume].is_new)
     free = {}
     notes = []
@@ -264,7 +264,7 @@ def _restore_steps(items: Sequence[TransferItem], *, saves: bool) -> tuple[Trans
     steps = steps_of(TransferKind.RESTORE, saves=saves)
     if not any(item.loads_in_place for item in items):
         return steps
-    if all(item.is_new for item in items):  # nothing is overwritten, so the copies run beside the load
+    if all(item.is_new for item in items):  # nothing is overwritten, so the snapshots are restored during the load
         writes = (TransferStep.RESTORE, TransferStep.LOAD)
     else:  # the dump may turn out to be bad, so data is overwritten only after its load
         writes = (TransferStep.LOAD, TransferStep.RESTORE)

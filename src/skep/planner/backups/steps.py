@@ -4,14 +4,20 @@
 anything is done for it, and all that is done can be repeated. So a state is also a request: the driver creates the
 `jobs` that it lists, and the workloads stay stopped while it `is_halted`.
 
-`_STEP_NAMES` has the steps of each kind. Those in `_STEPS` wait for the cluster, and all others run a restic job for
-each volume. A failure sets `outcome`, and replaces the remaining steps by the *way back*, which restores the earlier
-data and starts the services. The transfer stays active until that has ended.
+`_STEP_NAMES` has the steps of each kind. `_STEPS` has only those that wait for the cluster. All others run a
+restic job for each volume. A failure or cancellation sets `outcome`, and replaces the remaining steps by the *way
+back*, which restores the earlier data and starts the services. So `if stored.outcome` means "on the way back": a
+success never sets it. The transfer stays active until the way back has ended.
+
+An item's `fill` is the state of its copy on the target: "" while untouched, "partial" from before the first write, and
+finally "pinned" (the services use it) or "undone" (the saved data is back). `model/transfers.py` has the other fields.
 
 Four rules keep the data, with the checks of `safeguards.py`:
 
-- Data is overwritten only after its snapshot was read back. A restore first reads the wanted snapshot too.
-- A snapshot counts only if the services were seen stopped from before its start until after its end.
+- Data is overwritten only after it was saved and read back, unless the user asks for `--no-save`. Before a restore
+  overwrites data, it reads the wanted snapshot too.
+- A snapshot counts only if the services were seen stopped from before its start until after its end, unless the user
+  asks for `while: running`.
 - The pin, which ties services to a node, moves only to a copy that was seen complete, and that no job can still write.
 - A copy is marked as partial before the first write. No service starts on it while it has that mark.
 """
@@ -49,7 +55,7 @@ STALL_S = 600.0
 """A step fails after this time without progress."""
 
 STUCK_S = 60.0
-"""The shorter limit for a job that reports errors while services wait for it, or while it only cleans up."""
+"""The shorter limit for a job that reports errors in TIDY, or in a stop with a deadline. Also see `_finish_stops`."""
 
 WAIT_S = 1800.0
 """The longest wait for runs, jobs and releases before the stop."""
@@ -101,7 +107,7 @@ class StopCheck:
 
 @dataclass(frozen=True, slots=True)
 class TransferFacts:
-    """The inputs of a decision. `now_s` is the wall time, and `term` is the present leader's.
+    """The inputs of a decision. `now_s` is the wall time, and `term` changes with each new leader.
 
     idle_s: the time since the step last made progress.
     jobs: the state of each job of the step, by name, or None if it has not been created.
@@ -109,7 +115,7 @@ class TransferFacts:
         what the services did up to its end.
     others: the other transfers that are active, or have jobs left.
     error: why nothing could be observed.
-    stop_check: None unless the stop has just been prepared.
+    stop_check: the driver's answer to the wait PREPARE_STOP, or None if it has not just made that check.
     being_created: the repositories that the backups of stacks are creating.
     """
 
@@ -457,7 +463,7 @@ def due_pins(stored: StoredTransfer, facts: TransferFacts) -> dict[str, str]:
     if step is not TransferStep.PIN or not stored.on_swarm or _wait_before_pin(stored, facts):
         return {}
     observed = _observation(facts)
-    # A volume that was never created gets no pin, because a pin would pass for data.
+    # A volume that was never created gets no pin, because a pin would suggest that its node has data.
     existing = (item for item in stored.items if item.fill or not item.is_new)
     node_ids = {item.volume: _start_node(stored, item)[0] for item in existing}
     return {volume: id for volume, id in node_ids.items() if id in observed.nodes and observed.labels.get(volume) != id}
@@ -486,7 +492,8 @@ def _pin(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         newly_awaits_dump = any(item.awaits and not item.fill for item in stored.items)
         stored = stored.with_items(replace(item, fill="pinned") for item in stored.items)
         if newly_awaits_dump:
-            # Stay in this step once more. The volume's document must keep its services stopped before this stop ends.
+            # Stay in this step for one more cycle. The driver then records the missing dump as the volume's damage,
+            # which keeps its services stopped once the transfer lifts its own stop.
             return stored
     return _next_step(stored, facts.now_s)
 
@@ -586,7 +593,8 @@ def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     # This comes first, so that no outcome is accepted after a service has run beside its job.
     if facts.observed and (why := safeguards.why_copy_is_invalid(stored, facts.observed, facts.term)):
         if stored.transfer.step is TransferStep.RESTORE and stored.transfer.kind is TransferKind.RESTORE:
-            # This rules out the UNDO. A service may have written since the data was saved, so it would lose more.
+            # Setting `was_partial` rules out the UNDO. A service may have written since the data was saved, and the
+            # UNDO would erase those writes too.
             stored = stored.with_items(replace(item, was_partial=True) for item in stored.items)
         return failed(stored, why, facts.now_s)
     for job in stored.jobs:
@@ -654,7 +662,7 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
 
 
 def _missing_reads(stored: StoredTransfer) -> list[TransferStep]:
-    """The reads that must still precede the first write. The steps that release 0.3.0 has stored lack them."""
+    """The reads that must still precede the first write. A transfer that skep 0.3.0 has stored lacks these steps."""
     has_written = any(item.fill for item in stored.items)
     if has_written:
         return []
@@ -674,7 +682,7 @@ def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Sto
 
 
 def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
-    """Wait for the jobs. One that reports errors gets less time if services wait for it, or if it only cleans up."""
+    """Wait for the jobs. A job that reports errors gets less time in TIDY, and in a stop that has a deadline."""
     message = stored.transfer.message
     states = (facts.jobs.get(job.name) for job in stored.jobs)
     troubled = next((state for state in states if state and state.detail), None)
@@ -712,7 +720,7 @@ def _after_outcome(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
 def _after_measure(stored: StoredTransfer, job: StoredJob, space: Space) -> StoredTransfer:
     """Note whether the target has data that must be saved."""
     if stored.transfer.kind is TransferKind.RESTORE:
-        # If the target was empty at the time of the plan, READ was skipped. It gets a second chance.
+        # If the target was empty at the time of the plan, READ was skipped. Queue it again: there may be data now.
         stored = replace(stored, steps=(TransferStep.READ, *stored.steps))
     return _with_item(stored, job.volume, must_save=safeguards.needs_saving(stored, space))
 

@@ -26,7 +26,7 @@ def movable(survey: VolumeSurvey, node_id: str) -> Iterator[tuple[str, ...]]:
 def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple[list[Node], str]:
     """The other nodes that suit all services of the volumes, the best first, or else the reason why there is none.
 
-    A node of the source's role comes first. Volumes are spread, as new ones are.
+    Nodes with the source's role, manager or worker, come first, and among them those with the fewest pinned volumes.
     """
     data = survey.data
     nodes = [node for node in data.nodes if node.id != source.id and node.state == "ready" and is_open(node)]
@@ -64,6 +64,7 @@ def _takes_all(data: SwarmData, node: Node, users: Sequence[Service]) -> bool:
     if len(users) < 2:
         return True
     scheduler = Scheduler([node], data.services, data.tasks)
+    # No task has slot -1, so each service is placed as one more replica. `place` returns "" if that fits.
     return not any(scheduler.place(service, {-1}) for service in users)
 
 

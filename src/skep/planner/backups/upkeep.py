@@ -74,7 +74,7 @@ class RepositoryUse:
 class UpkeepTask:
     """A chore that is due at `due_s`.
 
-    uses: those that it serves, the last backed up first. A retention serves only one.
+    uses: the volumes and stacks that it serves, the last backed up first. A retention serves only one.
     reads_all: a check reads all data. Only such a check can end damage.
     """
 
@@ -171,7 +171,8 @@ def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> li
 
     # The node of a last backup is known to reach the repository.
     places = list(dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses))
-    # A folder may be another one on each node, and a plain Engine retains only its own backups.
+    # Run a job in each place: a folder repository may differ on each node, and a retention on a plain Engine covers
+    # only that Engine's backups.
     if repository.folder or isinstance(action, Retain):
         return [[order_on(*place)] for place in places]
     return [[order_on(*places[0]), order_on(covered.cluster, "")]]
@@ -224,9 +225,9 @@ def with_outcome(record: UpkeepRecord, task: UpkeepTask, outcome: Outcome, now_s
 
 def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[Covered]) -> UpkeepRecord:
     """Forget the chores that neither the settings nor these policies ask for any longer."""
-    keeps = {subject_of(user): user.policy.keep for user in covered if _has_retention(user)}
+    keeps = {subject_of(owner): owner.policy.keep for owner in covered if _has_retention(owner)}
 
-    # The failure of a retention ends with its `keep`, so that its retry cannot apply a new one before the next backup.
+    # A failed retention is forgotten when `keep` changes. Its retry would apply the new rule before the next backup.
     wanted = {(Chore.PRUNE, "", None), *((Chore.RETAIN, subject, keep) for subject, keep in keeps.items())}
     if repository.check or record.is_damaged:
         wanted.add((Chore.CHECK, "", None))
@@ -273,7 +274,10 @@ def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) 
 
 
 def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
-    """End the hold on the `keeps` that a user has deployed. One that they replace stays held: the deploy may fail."""
+    """End the hold on the `keeps` that a user has deployed.
+
+    An old rule that the deploy replaces stays held, because the deploy may fail and leave that rule in force.
+    """
     return replace(record, restored_keeps=tuple(keep for keep in record.restored_keeps if keep not in keeps))
 
 
