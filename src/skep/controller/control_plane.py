@@ -98,7 +98,7 @@ class ControlPlane:
 
     async def stand_by(self) -> None:
         """Answer queries from the store without reconciling, as a follower does. Use this instead of `run`."""
-        self.observations.is_follower = True
+        self.observations.stand_by()
         await self._world.clusters.begin(0)
         self._reconcilers(asyncio.TaskGroup(), RecordRepository(self._core.store, self._world.clock, 0))
         await self.catalog.load()

@@ -37,7 +37,7 @@ class Observations:
     """The one way in to the records and the reconcilers.
 
     Both exist only once a term of leadership has begun. Until then, queries raise UnavailableError.
-    `ready` is set while the loop runs. A follower has reconcilers that never run, and sets `is_follower`.
+    `ready` is set while the loop runs. A follower has reconcilers that never run.
     """
 
     def __init__(self, catalog: SpecCatalog, wakeups: Wakeups, clock: Clock, fence: Fence = no_fence) -> None:
@@ -52,6 +52,10 @@ class Observations:
 
     def begin(self, records: RecordRepository) -> None:
         self._records = records
+
+    def stand_by(self) -> None:
+        """Note that this server is a follower, which answers queries from the store."""
+        self.is_follower = True
 
     def add(self, kind: Kind, reconciler: Reconciler) -> None:
         """Register the reconciler of a kind that has members."""

@@ -194,10 +194,10 @@ class _ContainerRows:
 def _lost(snapshot: ClusterSnapshot, silent_s: Mapping[str, float]) -> tuple[str, ...]:
     """Describe the lost engines. Their containers have no rows until they return (W35)."""
     return tuple(
-        f"{e.source} is lost: unreachable for {short_duration(silent_s.get(e.source, 0.0))}. Its containers are replaced "
-        f"elsewhere, and the surplus is removed when it returns ({e.error})"
-        for e in snapshot.engines
-        if e.lost
+        f"{engine.source} is lost: unreachable for {short_duration(silent_s.get(engine.source, 0.0))}. Its containers "
+        f"are replaced elsewhere, and the surplus is removed when it returns ({engine.error})"
+        for engine in snapshot.engines
+        if engine.lost
     )
 
 
