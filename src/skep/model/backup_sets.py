@@ -32,6 +32,7 @@ class Part:
 
     dumped_by: the full name of the service whose dump it holds, or empty if it holds the volume's files.
     volume_bytes: beside a dump, the size of the volume itself, or 0 if that is unknown.
+    recipe: skep's own commands that made the dump, such as `postgres/1`. Empty for files, and for a user's `dump`.
     """
 
     volume: str
@@ -40,6 +41,7 @@ class Part:
     size_bytes: int = 0
     dumped_by: str = ""
     volume_bytes: int = 0
+    recipe: str = ""
 
     @property
     def is_dump(self) -> bool:

@@ -99,6 +99,7 @@ class StackPartView:
     """A volume of a stack transfer, and the node on which it is read or written.
 
     `service` is set if the part is that service's dump. `savedSnapshot` has the data that a restore overwrote.
+    `recipe`, such as `postgres/1`, is set if the dump is made by `x-skep.database` and not by a user's command.
     """
 
     volume: str
@@ -107,6 +108,7 @@ class StackPartView:
     size_bytes: int | None = None
     saved_snapshot: str = ""
     node_id: str = ""
+    recipe: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,7 +62,7 @@ def seal_tags(backup: BackupSet) -> list[str]:
 
 
 def _part_tag(part: Part) -> str:
-    dump = {"dumped_by": part.dumped_by, "volume_bytes": part.volume_bytes}
+    dump = {"dumped_by": part.dumped_by, "volume_bytes": part.volume_bytes, "recipe": part.recipe}
     return _HOLDS_TAG + _query(
         volume=part.volume, snapshot=part.snapshot, node=part.node, bytes=part.size_bytes, **dump
     )
@@ -153,6 +153,7 @@ def _part(fields: Mapping[str, str]) -> Part:
         int(fields.get("bytes", 0)),
         fields.get("dumped_by", ""),
         int(fields.get("volume_bytes", 0)),
+        fields.get("recipe", ""),
     )
 
 

@@ -232,6 +232,7 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
             part.size_bytes or 0,
             f"{transfer.stack}_{part.service}" if part.service else "",
             sizes.get(part.volume, 0),
+            part.recipe,
         )
         for part in transfer.parts
     )

@@ -90,7 +90,9 @@ def reservation_of(transfer: StackTransfer) -> Reservation:
 def listed_set(backup: BackupSet, repository: str) -> SetView:
     """The view of a whole set."""
     parts = tuple(
-        StackPartView(part.volume, part.node, part.dumped_by.removeprefix(f"{backup.stack}_"), part.size_bytes)
+        StackPartView(
+            part.volume, part.node, part.dumped_by.removeprefix(f"{backup.stack}_"), part.size_bytes, recipe=part.recipe
+        )
         for part in backup.parts
     )
     return SetView(backup.id, backup.time_s, repository, parts, backup.size_bytes, backup.revision, backup.reason.value)

@@ -1128,6 +1128,7 @@ export interface StackPartView {
   sizeBytes: number | null;
   savedSnapshot: string;
   nodeId: string;
+  recipe: string;
 }
 
 export interface StackPlanBody {
