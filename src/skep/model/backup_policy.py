@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Literal
+from typing import Final, Literal
 
 STOP_DEADLINE_S = 600.0
 """The default limit on the stop of a volume's services for a backup or move."""
@@ -15,6 +15,11 @@ MANUAL_DAYS = 7
 
 While = Literal["stopped", "running"]
 """The state of a volume's writers during the copy that is kept."""
+
+BeforeRelease = bool | Literal["without-stop"]
+"""Whether a deploy that changes an image first takes a set: always, never, or only if that set stops no service."""
+
+WITHOUT_STOP: Final = "without-stop"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +58,10 @@ class BackupPolicy:
 class StackPolicy(BackupPolicy):
     """The backups of a stack as one set. `while_` is the default of its volumes.
 
-    before_release: a deploy that changes an image first takes a set.
     drill: the schedule of its drills, in `timezone`. If empty, only a command starts one.
     """
 
-    before_release: bool = False
+    before_release: BeforeRelease = False
     drill: str = ""
 
 

@@ -73,6 +73,7 @@ class StackTransferRequest:
     fill: a rebuild restores only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
+    never_stops: a backup is refused if it would stop a service.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     """
@@ -92,6 +93,7 @@ class StackTransferRequest:
     release: int = 0
     due_s: float = 0.0
     id: str = ""
+    never_stops: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
-from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, StackPolicy, While
+from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, BeforeRelease, Keep, StackPolicy, While
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.specs.schema import After, Properties, documented
@@ -64,7 +64,7 @@ class BackupPart(Properties):
 class StackBackupPart(BackupPart):
     """The backup policy in a stack's `Backup`."""
 
-    before_release: bool = False
+    before_release: BeforeRelease = False
     drill: str = ""
 
     @classmethod
@@ -76,7 +76,7 @@ class StackBackupPart(BackupPart):
         return stack_policy(BackupPart.spec(self), before_release=self.before_release, drill=self.drill)
 
 
-def stack_policy(shared: BackupPolicy, *, before_release: bool, drill: str) -> StackPolicy:
+def stack_policy(shared: BackupPolicy, *, before_release: BeforeRelease, drill: str) -> StackPolicy:
     """A stack's policy, from the settings that it shares with a volume's."""
     values = {field.name: getattr(shared, field.name) for field in fields(shared)}
     return StackPolicy(**values, before_release=before_release, drill=drill)

@@ -107,6 +107,9 @@ def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
     assert "before each deploy that changes an image" in releases
     assert "1970-01-04" in drills
     assert rest == [
+        "a drill downloads the whole set, and needs free disk space for a second copy of the data, and memory for a "
+        "second st_db",
+        "the schedules are in UTC. For another zone, write the policy out, with `timezone`",
         "no service stops for a backup of the stack",
         "the dump of db replaces volume st_data, whose other files are not saved",
         "volume st_uploads is read while in use, so a file that changes may be saved half-written",

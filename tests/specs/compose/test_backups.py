@@ -53,7 +53,7 @@ def test_compose_merges_the_keys_of_a_later_file() -> None:
     [
         ("{}", ": needs `to`"),
         ("{to: ''}", ".to: needs `to`"),
-        ("offsite", ": must be a mapping"),
+        ("[offsite]", ": must be a mapping"),
         ("{to: a, shedule: '@daily'}", ".shedule: unknown key; did you mean schedule?"),
         ("{to: a, schedule: 0 3 30 2 *}", ".schedule: is never due"),
         ("{to: a, schedule: ''}", ".schedule: must have 5 fields"),

@@ -15,6 +15,7 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.stack_history import current_deploy, policy_of
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
+from skep.model.backup_policy import WITHOUT_STOP
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
@@ -46,16 +47,22 @@ class ReleaseBackups:
         if deploy.set_id or self._passed.get(document.key.name) == release_id(document.history[0]):
             return OPEN
         if deploy.backup_due:
-            return await self._back_up(document)
-        if policy and policy.before_release and not deploy.restores:
+            if not await self.requests.forbids_set(document):
+                return await self._back_up(document)
+            # A user has started or stopped a service since the set became due.
+            await self._store(document, replace(deploy, backup_due=False))
+        elif policy and policy.before_release and not deploy.restores:
             if failed := await self.requests.failed_release(document):
                 await self._store(document, with_set_of(deploy, failed))
-            elif not deploy.no_backup and await self.requests.needs_set(document):
+            elif not deploy.no_backup and await self._wants_set(document):
                 await self._store(document, replace(deploy, backup_due=True))
                 return Gated(_BACKING_UP)
         await self._cancel_outdated(document)
         self._passed[document.key.name] = release_id(document.history[0])
         return OPEN
+
+    async def _wants_set(self, document: SpecDocument) -> bool:
+        return not await self.requests.forbids_set(document) and await self.requests.needs_set(document)
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> None:
         await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
@@ -93,6 +100,8 @@ class ReleaseBackups:
         why = f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
         request = replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
+        if (policy := policy_of(document)) and policy.before_release == WITHOUT_STOP:
+            request = replace(request, never_stops=True)
         try:
             await self.transfers.start(request)
         except (NotFoundError, RefusedError) as error:

@@ -9,10 +9,17 @@ from dataclasses import dataclass, replace
 
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.revisions import fields, is_automatic
+from skep.controller.repository.revisions import fields, is_automatic, must_not_run
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
-from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary
+from skep.controller.repository.stack_history import (
+    current_deploy,
+    rollback_target,
+    running_revisions,
+    since_deletion,
+    stack_of,
+    summary,
+)
 from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads_of
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
@@ -25,6 +32,7 @@ from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
+from skep.model.backup_policy import WITHOUT_STOP
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
@@ -39,6 +47,7 @@ from skep.model.views import (
     ServicePlanView,
     StackPlanView,
 )
+from skep.planner.backups.dependency_order import graph_of
 from skep.planner.backups.members import members_of
 from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.explain.messages import explain_field
@@ -46,7 +55,7 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
-from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, unsaved_note
+from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, stopped_by_set, unsaved_note
 from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
@@ -286,22 +295,31 @@ class StackRequests:
     ) -> tuple[bool, str]:
         """Whether the deploy takes a set first, and the note about the stack's data."""
         policy = survey.spec.contents.backup
-        before = survey.before
         changed = await self._at_risk(survey, services, images) if policy else []
         if survey.rollback:
             return False, survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
         if not (policy and policy.before_release and changed):
             return False, ""
+        return await self._release_plan(survey, policy.to, changed, options)
+
+    async def _release_plan(
+        self, survey: StackSurvey, repository: str, changed: Sequence[str], options: ApplyOptions
+    ) -> tuple[bool, str]:
+        """Like `_data_plan`, for a release whose policy asks for a set. `changed` are the services with new images."""
+        before = survey.before
         if before and (failed := await self.failed_release(before)):
             kept = f"Set {failed.set_id} from before it is kept" if failed.set_id else "That release took none either"
             return False, f"no backup comes first, because the last release has not succeeded. {kept}"
         if options.no_backup:
             return False, "warning: no backup comes first, because of --no-backup"
+        if stops := await self._forbidden_stops(survey):
+            advice = f"To take one, first run `skep stack backup {survey.spec.name} --wait`"
+            return False, f"no backup comes first, because that would stop {', '.join(stops)}. {advice}"
         if refusal := self.pause.refusal(WAY_PAST):
             return True, f"warning: the deploy needs a backup first, but {refusal}"
         return (
             True,
-            f"the stack is first backed up to {policy.to} as it runs now, for the image of {', '.join(changed)}",
+            f"the stack is first backed up to {repository} as it runs now, for the image of {', '.join(changed)}",
         )
 
     async def _at_risk(
@@ -311,9 +329,7 @@ class StackRequests:
 
         A tag that could not be looked up counts, since the registry may answer the deploy's next lookup.
         """
-        documents = (survey.stored[name] for name in sorted(survey.local & survey.stored.keys()))
-        stored = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
-        specs = [spec for spec in stored if isinstance(spec, WorkloadSpec)]
+        specs = _stored_workloads(survey)
         own = {spec.name: spec for spec in specs if survey.own_workload(spec.name)}
         pins = await self.volumes.pins.stored(survey.cluster.name)
         if not members_of(survey.spec.name, None, specs if own else [*specs, *survey.workloads], pins).members:
@@ -322,6 +338,28 @@ class StackRequests:
             name for name in images.failed if name in survey.services and "@" in image_of(survey.services[name].spec)
         )
         return sorted({*changed_images(services, survey.workloads, own), *unknown})
+
+    async def _forbidden_stops(self, survey: StackSurvey) -> list[str]:
+        """The services that a set before this release would stop, if the policy allows no stop for it.
+
+        That set is of the stack as it runs, so a dump that only the new file has does not count.
+        """
+        stack = survey.spec.name
+        policy = survey.spec.contents.backup
+        if policy is None or policy.before_release != WITHOUT_STOP:
+            return []
+        specs = _stored_workloads(survey)
+        members = members_of(stack, policy, specs, await self.volumes.pins.stored(survey.cluster.name)).members
+        graph = graph_of([*(running_revisions(survey.before) if survey.before else ()), survey.spec])
+        stopped = {name for name, document in survey.stored.items() if must_not_run(document)}
+        return stopped_by_set(stack, members, specs, graph, stopped)
+
+    async def forbids_set(self, document: SpecDocument) -> bool:
+        """Whether a set before the stored deploy would stop a service now, and the policy allows no stop for it."""
+        spec = stack_of(document.spec)
+        if spec.contents.backup is None or spec.contents.backup.before_release != WITHOUT_STOP:
+            return False
+        return bool(await self._forbidden_stops(await self.survey(spec, [spec])))
 
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
@@ -380,9 +418,16 @@ class StackRequests:
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
 
 
+def _stored_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
+    """The cluster's workloads before the deploy."""
+    documents = (survey.stored[name] for name in sorted(survey.local & survey.stored.keys()))
+    stored = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
+    return [spec for spec in stored if isinstance(spec, WorkloadSpec)]
+
+
 def _skips_set(spec: StackSpec, options: ApplyOptions) -> bool:
     """Whether `--no-backup` skips a backup that the stack's policy asks for before a release."""
-    return options.no_backup and spec.contents.backup is not None and spec.contents.backup.before_release
+    return options.no_backup and spec.contents.backup is not None and bool(spec.contents.backup.before_release)
 
 
 def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:

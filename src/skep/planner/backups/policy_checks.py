@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import NamedTuple
 
-from skep.model.backup_policy import BackupPolicy, Keep, StackPolicy
+from skep.model.backup_policy import WITHOUT_STOP, BackupPolicy, Keep, StackPolicy
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
@@ -174,7 +174,8 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
     text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
     if isinstance(policy, StackPolicy):
         if policy.before_release:
-            text += "; a backup precedes each release"
+            condition = ", if that stops nothing" if policy.before_release == WITHOUT_STOP else ""
+            text += f"; a backup precedes each release{condition}"
         text += f"; drills run {when(policy.drill)}"
     return text
 

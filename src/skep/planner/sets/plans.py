@@ -410,7 +410,12 @@ def plan_view(
 
 
 def require_consent(stored: StoredStackTransfer, plan: StackTransferPlanView) -> None:
-    """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's."""
+    """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's.
+
+    A stop that the request forbids is always refused.
+    """
+    if plan.stops and stored.request and stored.request.never_stops:
+        raise RefusedError(f"it would stop {listing(list(plan.stops))}, which the policy does not allow for a release")
     has_consent = stored.is_rebuild or (stored.request is not None and stored.request.force)
     if plan.losses and not has_consent:
         way = f"run `skep stack backup {plan.stack} --yes`" if plan.kind is BACKUP else "use --yes"

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.backup_policy import StackPolicy
+from skep.model.backup_policy import WITHOUT_STOP, StackPolicy
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
@@ -126,9 +126,7 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
         when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
         volumes = ", ".join(member.volume for member in members)
         yield f"stack {stack} is backed up to {policy.to} as one set ({volumes}), {when}. {kept_text(policy.keep)}"
-        if policy.before_release:
-            yield "a set is also taken before each deploy that changes an image"
-        yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
+        yield from _release_and_drill_notes(stack, effects, now_s)
         if effects.stops:
             yield from _stop_notes(stack, effects, sizes)
         else:
@@ -143,6 +141,22 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
     yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in effects.data.outside)
     for name in effects.unchecked:
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
+
+
+def _release_and_drill_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
+    """Describe the sets before releases, the drills and what they need, and the time zone of the schedules."""
+    policy = effects.policy
+    if policy.before_release == WITHOUT_STOP and effects.stops:
+        yield f"no set is taken before a release, because that would stop {listing(list(effects.stops))}"
+    elif policy.before_release:
+        yield "a set is also taken before each deploy that changes an image"
+    yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
+    if policy.drill:
+        needs = "a drill downloads the whole set, and needs free disk space for a second copy of the data"
+        dumpers = [f"{stack}_{member.dumped_by}" for member in effects.data.members if member.dumped_by]
+        yield f"{needs}, and memory for a second {listing(dumpers)}" if dumpers else needs
+    if (policy.schedule or policy.drill) and not policy.timezone:
+        yield "the schedules are in UTC. For another zone, write the policy out, with `timezone`"
 
 
 def _stop_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None]) -> Iterator[str]:

@@ -4,7 +4,7 @@ A *set* is one backup of a whole stack. A rollback restores specs, never data, s
 """
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
@@ -15,6 +15,9 @@ from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Revision
 from skep.model.transfers import TransferState
 from skep.model.views import ServicePlanView
+from skep.planner.backups.dependency_order import Graph, dependants_of
+from skep.planner.backups.members import Member
+from skep.planner.volumes.checks import writer_of
 
 WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
 
@@ -41,6 +44,23 @@ def changed_images(
         return runs and (spec.image not in images or (spec.name in stored and spec.restart.is_one_shot))
 
     return [plan.name for plan in plans if is_changed(plan)]
+
+
+def stopped_by_set(
+    stack: str, members: Sequence[Member], specs: Sequence[WorkloadSpec], graph: Graph, stopped: Collection[str]
+) -> list[str]:
+    """The services that a set of these volumes would stop now. `specs` are the cluster's workloads as they run.
+
+    `stopped` are those that a user has stopped. Such a database gives no dump, so its files need the stop.
+    """
+    idle = {spec.name for spec in specs if spec.name in stopped or not (spec.count or spec.mode == "global")}
+    needs_stop = {
+        member.volume for member in members if member.while_ == "stopped" or f"{stack}_{member.dumped_by}" in idle
+    }
+    services = [spec for spec in specs if not (spec.restart.once or spec.schedule)]
+    writers = {spec.name for spec in services if writer_of(replace(spec, count=1)).sources & needs_stop}
+    affected = writers | {dependant.name for dependant in dependants_of(writers, graph)}
+    return sorted(spec.name for spec in services if spec.name in affected - idle)
 
 
 def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: bool) -> Deploy | None:

@@ -2,18 +2,76 @@
 
 The file's policy backs up the stack as a whole, and each such backup is called a set. A volume with its own `to` has a
 policy outside the set. Any other volume may only set `while`.
+
+The short form `backup: NAME` stands for the usual policy. It becomes a long form here, so nothing else knows of it.
 """
 
 from dataclasses import fields
+from enum import Enum
+from hashlib import sha256
 from typing import get_args
 
-from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, StackPolicy, While
+from skep.model.backup_policy import (
+    KEPT_MAX,
+    STOP_DEADLINE_S,
+    WITHOUT_STOP,
+    BackupPolicy,
+    BeforeRelease,
+    Keep,
+    StackPolicy,
+    While,
+)
 from skep.model.timetable import schedule_fault
 from skep.specs.backup_policy import KEEPS_NOTHING, stack_policy, stop_deadline_s
 from skep.specs.compose import scalars, schedules
 from skep.specs.compose.bodies import Namespace
-from skep.specs.compose.report import Report
-from skep.specs.compose.shapes import EXTENSION, Section, choice, record, refused, scalar, text
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.shapes import (
+    EXTENSION,
+    Context,
+    Preset,
+    Section,
+    Shape,
+    choice,
+    either,
+    record,
+    refused,
+    scalar,
+    text,
+)
+from skep.specs.compose.yaml_tree import Node
+
+
+class _UsualSchedule(Enum):
+    """A schedule of the short form, without its minute. That comes from a name, which is known only after the merge."""
+
+    NIGHTLY = "3 * * *"
+    WEEKLY = "5 * * 0"
+
+
+def _short_form(**further: object) -> Shape:
+    """The shape of `backup: NAME`: nightly, 7 daily and 4 weekly, and these `further` keys."""
+
+    def read(node: Node, place: Place, context: Context) -> Preset:
+        repository = text(node, place, context)
+        if repository.lower() in ("true", "false"):
+            raise ValueError("must be a mapping, or the name of a repository")
+        keep = Section(place)
+        keep.put("daily", 7, place)
+        keep.put("weekly", 4, place)
+        return Preset(place, "to", to=repository, schedule=_UsualSchedule.NIGHTLY, keep=keep, **further)
+
+    return read
+
+
+def _before_release(written: str) -> BeforeRelease:
+    if written == WITHOUT_STOP:
+        return WITHOUT_STOP
+    try:
+        return scalars.boolean(written)
+    except ValueError:
+        raise ValueError(f"must be true, false or {WITHOUT_STOP}") from None
+
 
 _KEPT = scalar(lambda written: scalars.integer(written, 0, KEPT_MAX))
 
@@ -25,13 +83,36 @@ _KEYS = {
     "while": choice(*get_args(While)),
     "stop_deadline": scalar(lambda written: stop_deadline_s(scalars.duration(written) / scalars.NANO)),
 }
-_STACK_KEYS = {"before_release": scalar(scalars.boolean), "drill": text}
+_STACK_KEYS = {"before_release": scalar(_before_release), "drill": text}
 _SCHEDULES = ("schedule", "drill")
 
-BACKUP = record(_KEYS | dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level x-skep.backup")))
-STACK_BACKUP = record(_KEYS | _STACK_KEYS)
+_MISPLACED = dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level x-skep.backup"))
 
-NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: {to: REPOSITORY}}` at the top of the file"
+BACKUP = either(_short_form(), record(_KEYS | _MISPLACED))
+STACK_BACKUP = either(
+    _short_form(before_release=WITHOUT_STOP, drill=_UsualSchedule.WEEKLY), record(_KEYS | _STACK_KEYS)
+)
+
+NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: REPOSITORY}` at the top of the file"
+
+
+def complete_schedules(namespace: Namespace) -> None:
+    """Give the schedules of each short form their minute, in place. Call this first, on the merged files.
+
+    A volume's minute comes from its own name, so that two stacks that share it have the same policy.
+    """
+    volumes = namespace.project.section("volumes")
+    backups = [(namespace.name(key, volumes[key]), _backup(volumes, key)) for key in volumes]
+    backups.append((namespace.stack, namespace.project.section(EXTENSION, "backup")))
+    for name, backup in backups:
+        for key in _SCHEDULES:
+            if isinstance(usual := backup.get(key), _UsualSchedule):
+                backup[key] = f"{_minute_of(name)} {usual.value}"
+
+
+def _minute_of(name: str) -> int:
+    """Spread names over an hour. This must never change: each stack's policy would then differ from its stored one."""
+    return int.from_bytes(sha256(name.encode(errors="replace")).digest()[:4], "big") % 60
 
 
 def has_stack_policy(namespace: Namespace) -> bool:

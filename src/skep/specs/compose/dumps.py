@@ -17,6 +17,8 @@ _SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?>\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\
 
 _HOST_VARIABLE = re.compile(r"\$\{?SKEP_HOST\b")
 
+_VARIABLE = re.compile(r"\$\{?([_a-zA-Z]\w*)")
+
 _PIPEFAIL = re.compile(r"^[^#\n]*\s-[a-zA-Z]*o\s+pipefail\b", re.MULTILINE)
 
 
@@ -43,6 +45,7 @@ def with_commands(options: ServiceOptions, service: Section, mounted: set[str], 
     if not has_stack_policy(namespace):
         report.error(own.at(given[0]), f"needs {NO_STACK_POLICY}")
     _check_commands(own, report)
+    _check_variables(own, service.section("environment"), report)
     check = service.section("healthcheck")
     if "load" in own and (check.get("disable") or check.get("test", [])[:1] == ["NONE"]):
         report.error(own.at("load"), "waits for the service's health check, which is disabled")
@@ -62,6 +65,15 @@ def _check_commands(own: Section, report: Report) -> None:
         if hides_failures(own.get(key, "")):
             advice = "Remove it, or begin with `set -o pipefail;` if the image's sh has that. restic compresses dumps"
             report.warn(own.at(key), f"a pipe hides the failures of all its commands but the last. {advice}")
+
+
+def _check_variables(own: Section, environment: Section, report: Report) -> None:
+    """Warn of each variable of the service that a command names with one `$`. It may then dump the wrong database."""
+    for key in (key for key in ("dump", "load", "verify") if key in own):
+        names = dict.fromkeys(_VARIABLE.findall(own.at(key).template.replace("$$", " ")))
+        for name in (name for name in names if name in environment):
+            cause = f"with one $, {name} is replaced when the file is read, and not by the service's own value"
+            report.warn(own.at(key), f"the command may work on the wrong data: {cause}. Write $${name}")
 
 
 def hides_failures(command: str) -> bool:

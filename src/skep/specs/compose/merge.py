@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 from skep.specs.compose.report import VALUES, Place, Report
-from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.shapes import EXTENSION, Preset, Section
 
 OBJECT_KINDS = ("networks", "volumes", "configs", "secrets")
 FILE_BACKED = {"environment": "env_file", "labels": "label_file"}
@@ -84,6 +84,10 @@ class ComposeMerger:
         )
 
     def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
+        if isinstance(old, Section) and isinstance(new, Preset):
+            written = old.without(new.chosen)
+            written.replaced.pop(new.chosen, None)
+            return self._section(new, written, path)
         if isinstance(old, Section) and isinstance(new, Section):
             return self._section(old, new, path)
         if isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST):

@@ -120,6 +120,7 @@ def read_stack(
     project = Loader(host, sources, report, profiles).load(files, env_files, name)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
+    backups.complete_schedules(namespace)
     compose_behaviour.apply_host_names(project, report)
     schedules.take_over_labels(project, report)
     depends_on = dependencies(project, report)

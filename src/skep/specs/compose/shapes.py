@@ -12,6 +12,9 @@ from skep.specs.compose.yaml_tree import OVERRIDE, RESET, Node
 
 EXTENSION = "x-skep"
 
+_PROTECTING = ("backup", "database")
+"""The keys of `x-skep` that a user would trust to protect data, even if they have no value."""
+
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
 _CAPITAL_BOOLEANS = ("True", "TRUE", "False", "FALSE")
 _DATE = re.compile(r"\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])")
@@ -58,6 +61,20 @@ class Section(dict[str, Any]):
             copy.pop(key, None)
             copy.places.pop(key, None)
         return copy
+
+
+class Preset(Section):
+    """A section that a single word stands for. It sets the key `chosen`, and its other values are only defaults.
+
+    When files merge, a value that an earlier file has written out wins over such a default.
+    """
+
+    __slots__ = ("chosen",)
+
+    def __init__(self, place: Place, chosen: str, /, **values: Any) -> None:
+        super().__init__(place, **values)
+        self.places = dict.fromkeys(values, place)
+        self.chosen = chosen
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,11 +230,16 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
             if key in fields:
                 if child.value is not None or child.tag == RESET:
                     context.read_into(section, key, fields[key], child)
+                elif key in _PROTECTING and place.path.endswith(EXTENSION):
+                    report.warn(place.child(key, child.line), "ignored: it has no value, so it backs nothing up")
             elif key == EXTENSION:
                 report.error(
                     place.child(key, child.line),
                     "belongs on a service, a top-level volume, config or secret, or the file",
                 )
+            elif key.startswith("x-") and _resembles_extension(key) and isinstance(child.value, dict):
+                message = f"ignored, with any backups that it asks for; did you mean {EXTENSION}?"
+                report.warn(place.child(key, child.line), message)
             elif not key.startswith("x-"):
                 message = f"unknown key{report.suggest(key, fields)}"
                 if lenient:
@@ -229,6 +251,21 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
         return section if all(key in section for key in required) else None
 
     return read
+
+
+def _resembles_extension(key: str) -> bool:
+    """Whether a key is `x-skep` with other capitals, or with one letter added, missing, wrong or out of place.
+
+    Any other key that begins with `x-` is the user's own, such as `x-skep-common` for an anchor.
+    """
+    if abs(len(key) - len(EXTENSION)) > 1:
+        return False
+    return not _with_one_letter_less(key.lower()).isdisjoint(_with_one_letter_less(EXTENSION))
+
+
+def _with_one_letter_less(word: str) -> set[str]:
+    """The word itself, and all that is left of it without any one letter."""
+    return {word[:index] + word[index + 1 :] for index in range(len(word) + 1)}
 
 
 def named(item: Shape, *, or_list: bool = False, any_name: bool = False) -> Shape:
