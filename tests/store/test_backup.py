@@ -4,6 +4,7 @@ import os
 import shutil
 import stat
 from collections.abc import AsyncIterator
+from contextlib import closing
 from pathlib import Path
 
 import apsw
@@ -82,6 +83,23 @@ async def test_an_earlier_backup_is_replaced_and_nothing_else_is(
     with pytest.raises(NotFoundError, match="there is no directory"):
         back_up(state, tmp_path / "none" / "b")
     assert (tmp_path / "letter").read_text() == "dear ann"
+
+
+@pytest.mark.parametrize("is_a_store", [False, True])
+async def test_a_backup_replaces_no_other_database(
+    store: SqliteStore, state: Path, tmp_path: Path, is_a_store: bool
+) -> None:
+    target = tmp_path / "other ?#%" / "skep.db"
+    target.parent.mkdir()
+    if is_a_store:
+        restore(back_up(state, tmp_path / "b").path, target.parent)
+    with closing(apsw.Connection(str(target))) as other:
+        other.execute("PRAGMA journal_mode = WAL").fetchall()
+        other.execute("CREATE TABLE orders (id)")
+    before = {file: file.read_bytes() for file in target.parent.iterdir()}
+    with pytest.raises(RefusedError, match="is not a backup of skep"):
+        back_up(state, target)
+    assert {file: file.read_bytes() for file in target.parent.iterdir()} == before
 
 
 async def test_a_restore_refuses_a_running_server_and_a_folder_that_is_used(

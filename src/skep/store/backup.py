@@ -28,7 +28,6 @@ _FORGET_CLUSTERS = """DELETE FROM document WHERE key LIKE 'cluster/%'
 
 A Swarm may have been initialised after the backup, so skep asks its managers again.
 """
-_MAGIC = b"SQLite format 3\0"
 
 Files = Sequence[tuple[str, int, bytes]]
 """The path, mode and content of each file."""
@@ -155,7 +154,7 @@ def _check_source(source: Path) -> None:
 
 
 def _check_target(target: Path, store: Path) -> None:
-    """Raise unless a backup may be written to `target`. Only an empty file or another SQLite file is replaced."""
+    """Raise unless a backup may be written to `target`. Only an empty file or an earlier backup is replaced."""
     if target.is_dir():
         raise RefusedError(f"{target} is a directory: name a file")
     if not target.parent.is_dir():
@@ -164,9 +163,22 @@ def _check_target(target: Path, store: Path) -> None:
         return
     if store.exists() and target.samefile(store):
         raise RefusedError(f"{target} is the store itself: name another file")
-    with target.open("rb") as file:
-        if file.read(len(_MAGIC)) not in (_MAGIC, b""):
-            raise RefusedError(f"{target} exists and is not a backup: name another file")
+    with _io_errors(f"can't read {target}"):
+        is_replaceable = target.is_file() and (not target.stat().st_size or _is_backup_file(target))
+    if not is_replaceable:
+        raise RefusedError(f"{target} exists and is not a backup of skep: name another file")
+
+
+def _is_backup_file(path: Path) -> bool:
+    """Whether a file has the tables of a backup. It may be another program's live database, so it is left untouched."""
+    flags = apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI
+    # `immutable` takes no lock, and creates no -wal or -shm file.
+    with closing(apsw.Connection(f"{path.resolve().as_uri()}?immutable=1", flags=flags)) as connection:
+        try:
+            tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
+        except (apsw.NotADBError, apsw.CorruptError):
+            return False
+    return {"document", "fence", "kept_file"} <= tables
 
 
 def _check_empty(folder: Path, force: bool) -> None:
