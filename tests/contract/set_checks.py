@@ -6,7 +6,6 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from skep.model.backup_policy import Keep
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.restic import (
     Backup,
@@ -19,7 +18,6 @@ from skep.model.restic import (
     ListSets,
     ListSnapshots,
     Restore,
-    Retain,
     Seal,
     SnapshotKind,
 )
@@ -52,7 +50,7 @@ async def a_set_counts_only_while_it_is_sealed_and_whole(bed: Bed) -> None:
     first = saved(await bed.run(Backup(volume, part_of=NAME)))
     backup = await unsealed(bed, volume)
     assert await bed.run(Discard(volume)) == Done()
-    assert [found.kind for found in listed(await bed.run(Retain(volume, Keep(last=1))))] == [SnapshotKind.DRAFT] * 2
+    assert [found.kind for found in listed(await bed.run(ListSnapshots(volume)))] == [SnapshotKind.DRAFT] * 2
     assert await sets(bed, ListSets("shop")) == ()
 
     for count in (1, 2):

@@ -26,20 +26,22 @@ from skep.model.restic import (
     CopyVolume,
     Discard,
     Done,
+    Forget,
     Init,
     JobFailure,
     Listing,
     ListSnapshots,
     Measure,
     Prune,
+    Pruned,
     Read,
     Restore,
-    Retain,
     Snapshot,
     SnapshotKind,
     Space,
 )
 from skep.planner.backups.restic_requests import service_body
+from skep.planner.backups.retention import surplus_backups
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, real_bed, saved, sim_bed
 from tests.contract.set_checks import (
@@ -128,23 +130,29 @@ async def retention_takes_only_this_clusters_backups(bed: Bed) -> None:
     bed.save_foreign(volume, CLUSTER, "skep.backup", f"skep.volume={volume}", "skep.origin=lost")
     bed.save_foreign(volume, "staging", "skep.draft", f"skep.volume={volume}", "skep.origin=staging")
     bed.save_foreign(volume, CLUSTER, "by-hand")
-    assert old in listed(await bed.run(Retain(volume, Keep())))
+    listing = await bed.run(ListSnapshots(volume))
+    assert isinstance(listing, Listing)
+    surplus = surplus_backups(listing, CLUSTER, volume, Keep(last=1, yearly=1), (), bed.clock.wall_s())
+    assert (surplus, await bed.run(Forget((*surplus,)))) == ([old.id], Done())
 
-    left = listed(await bed.run(Retain(volume, Keep(last=1, yearly=1))))
+    left = listed(await bed.run(ListSnapshots(volume)))
     assert left[:3] == (others[1], new, draft)
     foreign = [(one.cluster, one.origin, one.kind) for one in left[3:]]
     assert foreign == [(CLUSTER, "lost", BACKUP), ("staging", "staging", DRAFT)]
-    assert (await bed.run(Discard(volume)), await bed.run(Prune())) == (Done(), Done())
+    assert (await bed.run(Discard(volume)), type(await bed.run(Prune()))) == (Done(), Pruned)
     assert listed(await bed.run(ListSnapshots())) == (*others, new, *left[3:])
     assert await bed.run(Restore(name(), left[3].id, volume)) == Done()
 
 
-async def retention_spares_the_manual_backups_of_some_days(bed: Bed) -> None:
-    volume, backups = await new_volume(bed), []
-    for day in ("2026-01-01", "2026-01-02", ""):
-        draft = saved(await bed.run(Backup(volume)))
-        backups.append(await bed.run(Confirm(volume, draft.id, manual_on=day)))
-    assert [*listed(await bed.run(Retain(volume, Keep(last=1), ("2026-01-02", "2026-01-03"))))] == backups[1:]
+async def a_listing_tells_manual_backups_and_a_prune_what_it_has_deleted(bed: Bed) -> None:
+    volume = await new_volume(bed)
+    for day in ("2026-01-01", ""):
+        await bed.run(Confirm(volume, saved(await bed.run(Backup(volume))).id, manual_on=day))
+    backups = listed(await bed.run(ListSnapshots(volume)))
+    assert [backup.reason for backup in backups] == ["manual", "schedule"]
+    assert await bed.run(Prune()) == Pruned(has_deleted=False)
+    await bed.run(Forget(tuple(backup.id for backup in backups)))
+    assert await bed.run(Prune()) == Pruned(has_deleted=True)
 
 
 async def a_repository_that_is_made_anew_has_another_id(bed: Bed) -> None:
@@ -265,7 +273,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     only_a_confirmed_draft_is_a_backup,
     a_measurement_tells_empty_from_filled,
     retention_takes_only_this_clusters_backups,
-    retention_spares_the_manual_backups_of_some_days,
+    a_listing_tells_manual_backups_and_a_prune_what_it_has_deleted,
     a_repository_that_is_made_anew_has_another_id,
     each_trouble_has_its_cause,
     an_unreachable_repository_is_not_named,

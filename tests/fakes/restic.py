@@ -5,7 +5,7 @@ It reads the arguments that skep sends, takes virtual time, and prints what rest
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -34,7 +34,6 @@ REPOSITORY = Repository(
 TICK_S = 0.25
 LOCK_WAIT_S, RETRY_S, STALE_S = 60.0, 900.0, 1800.0
 _NO_PACK = "Fatal: ReadFull(<data/0123456789>): <data/0123456789> does not exist"
-_PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
 
 Steps = Generator[None, None, None]
 """Yields at each tick."""
@@ -86,6 +85,8 @@ class SimRepository:
     full: bool = False
     damaged: bool = False
     read_only: bool = False
+    append_only: bool = False
+    has_garbage: bool = False
     lost_rows: set[object] = field(default_factory=set)
     id: str = "0"
     lost_trees: set[str] = field(default_factory=set)
@@ -415,20 +416,14 @@ class _Job:
         yield from self._open_locked(exclusive=True)
         host, tags, snapshots = self.options.get("--host"), {*self._tags()}, self.repository.snapshots
         chosen = [one for one in snapshots if one.hostname == host and tags <= {*one.tags}]
-        chosen.sort(key=lambda one: -one.time_s)
-        gone = {one.id for one in chosen} - {*self._kept(chosen)} if host else {*self.words[1:]}
+        gone = {one.id for one in chosen} if host else {*self.words[1:]}
+        if self.repository.append_only:
+            for id in gone:
+                self._print(f"unable to remove snapshot/{id} from the repository", stderr=True)
+            return
         snapshots[:] = [one for one in snapshots if one.id not in gone]
+        self.repository.has_garbage |= bool(gone)
         self._changed(f"forgot {len(gone)} snapshots")
-
-    def _kept(self, newest_first: list[SimSnapshot]) -> Iterator[str]:
-        """A rule that is not used up also keeps the oldest snapshot."""
-        yield from (one.id for one in newest_first if any(f"--keep-tag={tag}" in self.words for tag in one.tags))
-        last = self.options.get("--keep-last", "0")
-        yield from (one.id for one in newest_first[: None if last == "unlimited" else int(last)])
-        for rule, form in _PERIODS.items():
-            periods = {f"{datetime.fromtimestamp(one.time_s, UTC):{form}}": one.id for one in reversed(newest_first)}
-            ids = [*reversed(periods.values()), *(one.id for one in newest_first[-1:])]
-            yield from ids[: int(self.options.get(f"--keep-{rule}", 0))]
 
     def _snapshots(self) -> Steps:
         yield from self._open()
@@ -447,9 +442,12 @@ class _Job:
     def _prune(self) -> Steps:
         yield from self._open_locked(exclusive=True)
         yield from self._wait(self.restic.pass_s)
+        self._print("removing 2 old packs" if self.repository.has_garbage else "done")
+        self.repository.has_garbage = False
 
     def _check(self) -> Steps:
-        yield from self._prune()
+        yield from self._open_locked(exclusive=True)
+        yield from self._wait(self.restic.pass_s)
         if self.repository.damaged or self.repository.lost_rows or self.repository.lost_trees:
             raise _ExitError(1, "Fatal: repository contains errors")
 

@@ -11,7 +11,7 @@ from hashlib import sha256
 
 
 class SetReason(StrEnum):
-    """Why a set was taken."""
+    """Why a set, or the backup of a single volume, was taken."""
 
     SCHEDULE = "schedule"
     MANUAL = "manual"

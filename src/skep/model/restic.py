@@ -12,8 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from skep.model.backup_policy import Keep
-from skep.model.backup_sets import BackupSet, SetName
+from skep.model.backup_sets import BackupSet, SetName, SetReason
 
 HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
@@ -95,6 +94,7 @@ class Snapshot:
     origin: the ID of its Swarm or plain Engine, which a rebuilt cluster does not have.
     added_bytes: what this pass added to the repository, after compression.
     repository: set only where the snapshots of several are compared.
+    manual_on: as in `Confirm`.
     """
 
     id: str
@@ -107,6 +107,12 @@ class Snapshot:
     added_bytes: int = 0
     repository: str = ""
     part_of: SetName | None = None
+    manual_on: str = ""
+
+    @property
+    def reason(self) -> SetReason:
+        """Why it was taken, if it is a volume's own backup."""
+        return SetReason.MANUAL if self.manual_on else SetReason.SCHEDULE
 
 
 # --- Actions
@@ -143,7 +149,7 @@ class Seal:
 class Confirm:
     """Turn a draft into a snapshot of `kind`. Exclusive. Ends with that `Snapshot`, which has a new ID.
 
-    manual_on: the UTC day on which a user asked for the backup, or empty. The repository keeps it as a tag.
+    manual_on: the UTC day on which a user asked for the backup or move, or empty. The repository keeps it as a tag.
     """
 
     volume: str
@@ -218,20 +224,8 @@ class Forget:
 
 
 @dataclass(frozen=True, slots=True)
-class Retain:
-    """Forget this cluster's backups of the volume beyond `keep`. Exclusive. Ends with the `Listing` of what is left.
-
-    manual_days: a backup also stays if its `manual_on` is among these.
-    """
-
-    volume: str
-    keep: Keep
-    manual_days: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
 class Prune:
-    """Delete the data that no snapshot needs. Exclusive. Ends with `Done`."""
+    """Delete the data that no snapshot needs. Exclusive. Ends with `Pruned`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +243,7 @@ class Measure:
 
 
 _OfSets = Seal | ListSets | Forget | CopyVolume
-Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure | _OfSets
+Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
@@ -261,7 +255,7 @@ class Order:
 
     name: of its service or container, never used before. At most 58 letters and digits, with `-` or `_` inside.
     node: the ID of a Swarm's node, or the source of a plain Engine. If empty, any one that is up.
-        Each plain Engine is an origin of its own, so `Discard` and `Retain` need it there.
+        Each plain Engine is an origin of its own, so `Discard` and a retention need it there.
     lane: a name for jobs that never overlap on a node. Each removes the locks that killed ones have left behind.
         Other locks count as stale after 30 minutes.
     candidate: the repository with secrets that are being tested. The outcome says nothing about those in effect.
@@ -284,6 +278,13 @@ class Order:
 @dataclass(frozen=True, slots=True)
 class Done:
     """The success of an action that has no result."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pruned:
+    """The success of a prune. `has_deleted` is false if it found nothing that was worth deleting."""
+
+    has_deleted: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,6 +321,8 @@ class Cause(StrEnum):
     LOCKED = "locked"
     READ_ONLY = "read-only"
     """The repository opens, and does not store a lock."""
+    UNDELETED = "undeleted"
+    """The repository's storage has refused to delete files, as an append-only one does."""
     DISK_FULL = "disk-full"
     INCOMPLETE = "incomplete"
     """Some files could not be read."""
@@ -341,7 +344,7 @@ class JobFailure:
     message: str
 
 
-Outcome = Done | Snapshot | BackupSet | Listing | Space | JobFailure
+Outcome = Done | Pruned | Snapshot | BackupSet | Listing | Space | JobFailure
 
 
 @dataclass(frozen=True, slots=True)

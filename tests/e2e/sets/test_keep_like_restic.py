@@ -1,4 +1,4 @@
-"""`keep` means the same for sets, where skep decides, as for volumes, where restic does."""
+"""`keep` means for scheduled backups what it means to restic."""
 
 import json
 from dataclasses import asdict

@@ -133,7 +133,7 @@ SUCCESSES = {
             ("running", "B", restic.Restore("data", "first-backup", "data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
             ("stopped", "B", restic.Restore("data", "backup", "data", read_all=True)),
-            ("running", "A", restic.Confirm("data", "backup")),
+            ("running", "A", restic.Confirm("data", "backup", manual_on="1970-01-01")),
             ("running", "A", restic.Discard("data")),
         ],
         {"fill": "pinned", "saved_snapshot": "keep"},

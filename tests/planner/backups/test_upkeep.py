@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, Keep
 from skep.model.overview import Attention
-from skep.model.restic import Cause, Check, Done, JobFailure, Outcome, Repository, Retain
+from skep.model.restic import Cause, Check, Done, JobFailure, Outcome, Repository
 from skep.model.transfers import Transfer, TransferKind
 from skep.model.upkeep import Chore, UpkeepRecord
 from skep.planner.backups.problems import repository_problems
@@ -110,9 +110,3 @@ def test_a_new_keep_waits_for_the_next_backup_even_if_a_retention_has_failed() -
         for one in (redeployed, mistyped)
     ]
     assert chores == [Chore.RETAIN, Chore.CHECK]
-
-
-def test_retention_spares_the_manual_backups_of_the_last_week() -> None:
-    [[order]] = orders(OFFSITE, NEW, task_of(NEW))
-    days = (*(f"2026-05-{day}" for day in range(24, 32)), "2026-06-01", "2026-06-02")
-    assert order.action == Retain("data", Keep(last=2), days)

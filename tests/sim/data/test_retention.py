@@ -32,6 +32,10 @@ def backups(shop: BackedUp) -> int:
     return len(shop.restic.repository.tagged())
 
 
+async def events(shop: BackedUp, reason: str) -> list[str]:
+    return [event.message for event in await shop.core.status.events(0, 0) if event.reason == reason]
+
+
 async def restore_store(shop: BackedUp, documents, *, is_marked: bool = True) -> None:
     await shop.life.kill()
     shop.sim.store = MemoryStore()
@@ -50,6 +54,34 @@ async def test_a_manual_backup_outlasts_the_next_one_of_its_day(shop: BackedUp):
         await shop.back_up_as_scheduled()
     oldest, manual, _, newest = (transfer.snapshot for transfer in shop.history())
     assert [snapshot.id for snapshot in shop.restic.repository.tagged()] == [oldest, manual, newest]
+
+
+@pytest.mark.parametrize("kind", [TransferKind.BACKUP, TransferKind.MOVE])
+def test_only_a_scheduled_backup_replaces_another_and_an_event_says_so(kind: TransferKind):
+    async def test(shop: BackedUp):
+        await begin(shop, last=1)
+        [other] = (node.host.name for node in shop.workers if node is not shop.node())
+        await shop.transfer(kind, node=other if kind is TransferKind.MOVE else "")
+        await shop.sim.clock.sleep(30)
+        assert (backups(shop), await events(shop, "BackupForgotten")) == (2, [])
+        nightly = shop.restic.repository.tagged()[0].id
+        await shop.back_up_as_scheduled()
+        [event] = await events(shop, "BackupForgotten")
+        assert (backups(shop), f"the backup {nightly[:8]} of " in event, "(scheduled)" in event) == (2, True, True)
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_an_append_only_repository_is_not_said_to_have_deleted_anything(shop: BackedUp):
+    shop.restic.repository.append_only = True
+    await begin(shop, last=1)
+    await shop.back_up_as_scheduled()
+    assert "append-only" in (await shop.problems(30))["RetentionFailed"].error
+    assert (await events(shop, "BackupForgotten"), await events(shop, "Pruned")) == (
+        [],
+        ["the prune found nothing to delete"],
+    )
 
 
 @pytest.mark.parametrize(("last", "is_marked"), [(1, True), (3, True), (3, False)])

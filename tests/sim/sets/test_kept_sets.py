@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from skep.controller.backups import set_retention
+from skep.controller.backups import retention
 from skep.model.errors import RefusedError
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from skep.model.views import Caller
@@ -47,7 +47,7 @@ async def alone(app: Application, kind: TransferKind, volume: str, node: str = "
 
 
 def test_keep_spares_the_manual_the_proven_and_the_releases_set(monkeypatch):
-    monkeypatch.setattr(set_retention, "FORGET_MAX", 3)
+    monkeypatch.setattr(retention, "FORGET_MAX", 3)
 
     async def test(app):
         app.policy |= {"keep": {"last": 1}, "drill": "@yearly", "before_release": True}

@@ -5,7 +5,6 @@ from copy import deepcopy
 import pytest
 
 from skep.model import restic
-from skep.model.backup_policy import Keep
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.transfers import TransferKind
 from skep.planner.alerts.text import title_of
@@ -88,7 +87,7 @@ def test_a_paused_site_reads_its_repository_and_refuses_to_write() -> None:
             await site.transfer(TransferKind.MOVE, node=min({A, B, C} - {site.db_host}))
         with pytest.raises(RefusedError, match=r"skep resume.*--no-save"):
             await site.transfer(TransferKind.RESTORE, force=True)
-        for action in (restic.Init(), restic.Check(), restic.Prune(), restic.Retain(VOLUME, Keep(last=1))):
+        for action in (restic.Init(), restic.Check(), restic.Prune(), restic.Forget(("0a",))):
             with pytest.raises(RejectedError, match="skep resume"):
                 await site.core.restic_jobs.create(restic.Order("job", CLUSTER, "", REPOSITORY.name, action))
         for options in ({"no_save": True, "force": True}, {"as_name": "trial"}):

@@ -18,7 +18,7 @@ time, `marks.py` corrects it from the cluster before any service may start on a 
 
 The rest looks after repositories, and reports:
 
-- `policies.py` finds what is to be backed up. `upkeep.py` and `set_retention.py` remove old backups, and run checks.
+- `policies.py` finds what is to be backed up. `upkeep.py` and `retention.py` remove old backups, and run checks.
 - `retention_holds.py` holds retention after a restore of the store. `repository_health.py` notes a damaged or lost
   repository.
 - `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.

@@ -10,7 +10,7 @@ from functools import partial
 
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.set_retention import SetRetention
+from skep.controller.backups.retention import Retentions
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.backups import TransferRecords
@@ -39,7 +39,7 @@ class Upkeep:
         documents: Documents[UpkeepRecord],
         policies: Policies,
         records: TransferRecords,
-        sets: SetRetention,
+        retentions: Retentions,
         jobs: ResticJobs,
         event_log: EventLog,
         supervisor: Supervisor,
@@ -47,7 +47,8 @@ class Upkeep:
     ) -> None:
         self._policies = policies
         self._records = records
-        self._sets = sets
+        self._retentions = retentions
+        self._stacks = retentions.stacks
         self._jobs = jobs
         self._event_log = event_log
         self._supervisor = supervisor
@@ -64,7 +65,7 @@ class Upkeep:
             alarm = Alarm(self._clock)
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
-            self._sets.records.listeners.append(alarm.ring)
+            self._stacks.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
             self._jobs.pause.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
@@ -104,11 +105,11 @@ class Upkeep:
 
     def _record_of(self, covered: Covered) -> TransferRecord | StackTransferRecord:
         if isinstance(covered, CoveredStack):
-            return self._sets.records.of(covered.name)
+            return self._stacks.of(covered.name)
         return self._records.of(covered.cluster, covered.volume)
 
     def _is_busy(self, name: str) -> bool:
-        records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._sets.records.all()]
+        records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._stacks.all()]
         return any(record.active and record.active.repository == name for record in records)
 
     def _yield_left_s(self, name: str) -> float:
@@ -139,8 +140,8 @@ class Upkeep:
         """Run one job of a task. The further `orders` are its substitutes, for a node that takes no job."""
         covered = task.uses[0].covered
         limit_s = upkeep.LIMITS_S[task.chore]
-        if task.subject and isinstance(covered, CoveredStack):
-            outcome = await self._sets.run(covered, orders[0], limit_s)
+        if task.subject:
+            outcome = await self._retentions.run(covered, orders[0], limit_s)
         else:
             outcome = await self._jobs.run(orders[0], limit_s)
         substitutes = orders[1:]

@@ -10,9 +10,9 @@ from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.repository_health import RepositoryHealth
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.retention import Retentions
 from skep.controller.backups.retention_holds import RetentionHolds
 from skep.controller.backups.searches import BackupSearches
-from skep.controller.backups.set_retention import SetRetention
 from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.backups.transfers import Transfers
@@ -87,8 +87,8 @@ class BackupFeature(Feature):
             core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None
         )
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
-        sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)
-        self._upkeep = Upkeep(repositories, policies, records, sets, jobs, events, core.supervisor, clock)
+        retentions = Retentions(core.catalog, policies, core.stack_records, records, jobs, events, clock, world.rng)
+        self._upkeep = Upkeep(repositories, policies, records, retentions, jobs, events, core.supervisor, clock)
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     async def begin(self, *, is_restored: bool) -> None:

@@ -76,7 +76,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
     elif step is TransferStep.CONFIRM:
-        is_manual = transfer.kind is TransferKind.BACKUP and not transfer.due_s
+        is_manual = not transfer.due_s  # also the backup that a move leaves, which must replace no scheduled one
         action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
     elif step is TransferStep.INIT:
         action = restic.Init()

@@ -11,7 +11,7 @@ from itertools import takewhile
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
-from skep.model.restic import Cause, JobFailure, Outcome
+from skep.model.restic import Cause, JobFailure, Outcome, Pruned
 from skep.model.sets import StackTransfer
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
@@ -29,9 +29,6 @@ SHOWN_S = DAY_S
 
 LOCKED_S = 3600.0
 """A lock is a problem after this long. It may be another cluster's, and a stale one is removed after 30 minutes."""
-
-_SUCCESSES = {Chore.CHECK: ("Checked", "the check found no errors"), Chore.PRUNE: ("Pruned", "unused data was deleted")}
-"""The reason and message of the event for a chore that has succeeded."""
 
 
 # --- Volumes
@@ -259,10 +256,12 @@ def _needing_you(record: UpkeepRecord, topic: str, reason: str, cause: str, advi
 
 
 def upkeep_event(task: UpkeepTask, outcome: Outcome) -> tuple[str, str] | None:
-    """The reason and message of the event for a task's outcome. A retention follows each backup, and needs none."""
+    """The reason and message of the event for a task's outcome. A retention has its own for what it forgets."""
     covered = task.uses[0].covered
     noun = "volume " if isinstance(covered, CoveredVolume) else ""
     what = f"the retention of {noun}{title_of(covered)}" if task.subject else f"the {task.chore}"
     if isinstance(outcome, JobFailure):
         return "CheckFailed" if task.chore is Chore.CHECK else "RetentionFailed", f"{what} failed: {outcome.message}"
-    return _SUCCESSES.get(task.chore)
+    if isinstance(outcome, Pruned):
+        return "Pruned", "unused data was deleted" if outcome.has_deleted else "the prune found nothing to delete"
+    return ("Checked", "the check found no errors") if task.chore is Chore.CHECK else None

@@ -57,6 +57,7 @@ _WORDS = {
     ),
     Cause.NO_SNAPSHOT: re.compile(r"failed to find snapshot"),
     Cause.READ_ONLY: re.compile(r"unable to create lock in backend"),
+    Cause.UNDELETED: re.compile(r"unable to remove .* from the repository|^Remove\(<(data|index)/\w+>\) failed"),
 }
 _DAMAGE = re.compile(
     r"repository contains errors|packs from index missing|ciphertext verification failed|invalid data returned"
@@ -69,6 +70,7 @@ The error for a symlink that could not be read does not match, because the snaps
 """
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
 _FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
+_PACKS_DELETED = re.compile(r"removing [1-9]\d* old packs|deleting unreferenced packs")
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
 
@@ -78,6 +80,8 @@ _HEADLINES = {
     Cause.UNREACHABLE: "{node} cannot reach repository {repository}",
     Cause.LOCKED: "repository {repository} is locked by another job",
     Cause.READ_ONLY: "repository {repository} accepts no writes",
+    Cause.UNDELETED: "repository {repository} has refused to delete files. If it is append-only, remove `keep` from "
+    "its policies, and run `restic forget --prune` with a login that may delete",
     Cause.DISK_FULL: "the disk of {node} or of repository {repository} is full",
     Cause.INCOMPLETE: "some files on {node} could not be read",
     Cause.DAMAGED: "repository {repository} is damaged",
@@ -88,19 +92,19 @@ _HEADLINES = {
     Cause.OTHER: "restic failed on {node}",
 }
 _LOCAL_HEADLINES = {Cause.DISK_FULL: "the disk of {node} is full", Cause.OTHER: "the copy failed on {node}"}
-_SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME)
+_SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME, Cause.UNDELETED)
 """The causes whose headline needs no detail from restic."""
 
 
 def has_result(action: restic.Action) -> bool:
     """Whether the outcome of a job that has succeeded is in its log."""
-    return _is_listing(action) or isinstance(action, restic.Backup | restic.Measure)
+    return _is_listing(action) or isinstance(action, restic.Backup | restic.Measure | restic.Prune)
 
 
 def lines_needed(action: restic.Action, end: Verdict) -> int | None:
     """How much of the end of its log tells a job's outcome. None for all of it."""
     if end.state is RunState.SUCCEEDED:
-        return None if _is_listing(action) else TAIL
+        return None if _is_listing(action) or isinstance(action, restic.Prune) else TAIL
     if _is_incomplete(action, end):
         return None
     return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore) else TAIL
@@ -121,7 +125,7 @@ def _is_incomplete(action: restic.Action, end: Verdict) -> bool:
 
 def _is_listing(action: restic.Action) -> bool:
     """Whether the result is the whole output, and not just its last line."""
-    return isinstance(action, restic.ListSnapshots | restic.ListSets | restic.Confirm | restic.Retain | restic.Seal)
+    return isinstance(action, restic.ListSnapshots | restic.ListSets | restic.Confirm | restic.Seal)
 
 
 # --- Progress
@@ -171,6 +175,11 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         errors = damage[-1:]
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     return _failure(cause, order, node, _redacted("; ".join(quoted), repository))
+
+
+def undeleted(order: Order) -> JobFailure:
+    """The failure of a job whose deletions the repository has refused."""
+    return _failure(Cause.UNDELETED, order, "", "")
 
 
 def _cause_by_wording(errors: Sequence[str]) -> Cause | None:
@@ -236,7 +245,7 @@ def sets_beside(outcome: Outcome, log: Sequence[LogLine]) -> tuple[BackupSet, ..
     return tuple(backup for backup in _listing(log).sets if (backup.cluster, backup.origin) == own)
 
 
-def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
+def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:  # noqa: PLR0911
     """Read the outcome from the log. Raises ValueError or KeyError if the log lacks it."""
     match order.action:
         case restic.Backup(volume, _, part_of, dump_of):
@@ -259,11 +268,22 @@ def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Out
             made = (snapshot_of(object_at(entry)) for entry in entries)
             found = next((snapshot for snapshot in made if snapshot and snapshot.kind is kind), None)
             return found or _failure(Cause.NO_SNAPSHOT, order, node, "")
-        case restic.ListSnapshots() | restic.ListSets() | restic.Retain():
+        case restic.ListSnapshots() | restic.ListSets():
             return _visible(order.action, _listing(log, origin))
         case restic.Seal(backup):
             return _sealed(backup.name, _listing(log, origin), order, node)
+        case restic.Prune():
+            return _pruned(order, log)
     return Done()
+
+
+def _pruned(order: Order, log: Sequence[LogLine]) -> Outcome:
+    """The outcome of a prune, which has no JSON. restic exits with 0 even if it could not delete its packs."""
+    if not log:
+        raise ValueError("no log")
+    if any(map(_WORDS[Cause.UNDELETED].search, _errors(log))):
+        return undeleted(order)
+    return restic.Pruned(has_deleted=any(_PACKS_DELETED.match(line.text) for line in log))
 
 
 def _listing(log: Sequence[LogLine], origin: str = "") -> restic.Listing:

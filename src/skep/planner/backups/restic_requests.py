@@ -5,7 +5,7 @@ of a pass by itself, and a restore of `/volumes` includes the owner and mode of 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from hashlib import sha256
 from typing import assert_never
 
@@ -213,7 +213,7 @@ def _listed_after(action: restic.Action) -> str:
     """The filter of the listing that shows the job's result, if it needs one."""
     if isinstance(action, restic.Seal):
         return f"--tag={STACK_TAG}{action.backup.stack}"
-    return f"--path={path_of(action.volume)}" if isinstance(action, restic.Confirm | restic.Retain) else ""
+    return f"--path={path_of(action.volume)}" if isinstance(action, restic.Confirm) else ""
 
 
 def _identifies(action: restic.Action) -> bool:
@@ -310,10 +310,6 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["read", snapshot]
         case restic.ListSnapshots(volume):
             return ["snapshots", "--no-lock", *([f"--tag={VOLUME_TAG}{volume}"] if volume else [])]
-        case restic.Retain(volume, keep, manual_days):
-            spared = [f"--keep-tag={MANUAL_TAG}{day}" for day in manual_days]
-            rules = [f"--keep-{rule}={count}" for rule, count in asdict(keep).items() if count]
-            return ["forget", *own(volume, SnapshotKind.BACKUP), *(rules or ["--keep-last=unlimited"]), *spared]
         case restic.Prune():
             return ["prune", "--cleanup-cache"]
         case restic.Check(read_percent):

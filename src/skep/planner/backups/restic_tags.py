@@ -114,7 +114,8 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
             return None
     sizes = sizes_of(object_at(entry, "summary"))
     cluster, origin = _cluster_and_origin(entry)
-    return Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
+    found = Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
+    return replace(found, manual_on=_value(entry, MANUAL_TAG))
 
 
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:

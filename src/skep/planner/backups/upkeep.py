@@ -13,9 +13,9 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, full_name, utc_day
+from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.backup_sets import BackupSet
-from skep.model.restic import Cause, Check, JobFailure, ListSets, Order, Outcome, Prune, Repository, Retain
+from skep.model.restic import Cause, Check, JobFailure, ListSets, ListSnapshots, Order, Outcome, Prune, Repository
 from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfers
 from skep.model.spec import Key, Kind
 from skep.model.timetable import next_due_s
@@ -173,30 +173,19 @@ def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> li
     places = list(dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses))
     # Run a job in each place: a folder repository may differ on each node, and a retention on a plain Engine covers
     # only that Engine's backups.
-    if repository.folder or isinstance(action, Retain):
+    if repository.folder or isinstance(action, ListSnapshots):
         return [[order_on(*place)] for place in places]
     return [[order_on(*places[0]), order_on(covered.cluster, "")]]
 
 
-def _action(repository: Repository, task: UpkeepTask) -> Retain | ListSets | Prune | Check:
-    """The action of a task's job. A stack's retention begins with a listing, from which skep chooses what to forget."""
-    use = task.uses[0]
-    covered = use.covered
-    if task.chore is Chore.RETAIN and isinstance(covered, CoveredStack):
-        return ListSets(covered.name)
-    if task.chore is Chore.RETAIN and isinstance(covered, CoveredVolume) and covered.policy.keep:
-        return Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, use.good.ended_s)))
+def _action(repository: Repository, task: UpkeepTask) -> ListSnapshots | ListSets | Prune | Check:
+    """The action of a task's job. A retention begins with a listing, from which skep chooses what to forget."""
+    covered = task.uses[0].covered
+    if task.chore is Chore.RETAIN:
+        return ListSets(covered.name) if isinstance(covered, CoveredStack) else ListSnapshots(covered.volume)
     if task.chore is Chore.CHECK:
         return Check(100 if task.reads_all else repository.check_percent)
     return Prune()
-
-
-def _manual_days(now_s: float) -> tuple[str, ...]:
-    """The days whose manual backups a retention spares: the last MANUAL_DAYS, and one more at each end.
-
-    These two cover a backup that took long, and one that is taken while the job waits.
-    """
-    return tuple(utc_day(now_s + days * DAY_S) for days in range(-MANUAL_DAYS - 1, 2))
 
 
 def suits_another_node(outcome: Outcome) -> bool:

@@ -19,5 +19,5 @@ Why the data is safe:
 - Only the volume transfer stops services and overwrites their volumes.
 - A copy gets a real volume only while that transfer has marked it as partial, so that no service starts on it.
 - A set is sealed only after each of its parts was seen to succeed.
-- Retention never lets a broken set take the place of a whole one.
+- Retention never lets a broken set take the place of a whole one, nor any other that of a scheduled one.
 """

@@ -1,24 +1,18 @@
 """Decides which snapshots of a stack's sets are forgotten.
 
 A set consists of its parts, a snapshot for each volume, and of the seal, a snapshot that names them. They stay or go
-together. `restic forget` cannot decide: it would count broken sets and those of releases, and forget good ones in
-their place.
+together. `planner/backups/retention.py` says what `keep` covers.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
-from skep.model.backup_policy import MANUAL_DAYS, Keep, StackPolicy
+from skep.model.backup_policy import Keep, StackPolicy
 from skep.model.backup_sets import BackupSet, SetReason
 from skep.model.restic import Listing, Snapshot
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
-
-_MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0
-"""How long a user's own backup stays, whatever `keep` says. A day more covers a backup that took long."""
-
-_PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
+from skep.planner.backups.retention import covered_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,25 +88,11 @@ def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[Backu
 def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> Iterator[BackupSet]:
     """The sets that stay, perhaps with repeats.
 
-    The rules are applied three times: to all sets, to the whole ones, and to the whole ones that precede no release. So
-    a broken set or that of a release stays as long as any other would, but takes no other's place.
+    The rules apply to all sets, and again to the whole ones. So a broken set stays as long as any other would, but
+    takes no other's place.
     """
-    whole = [backup for backup in newest_first if backup.is_whole]
-    regular = [backup for backup in whole if backup.reason is not SetReason.RELEASE]
-    for candidates in (newest_first, whole, regular):
-        yield from _by_rules(candidates, rules.keep) if rules.keep and rules.keep != Keep() else candidates
+    yield from covered_by(rules.keep, newest_first, now_s)
+    yield from covered_by(rules.keep, [backup for backup in newest_first if backup.is_whole], now_s)
     for backup in newest_first:
-        is_spared = any(id in rules.spared for id in (backup.id, *(part.snapshot for part in backup.parts)))
-        if is_spared or (backup.reason is SetReason.MANUAL and now_s - backup.time_s < _MANUAL_S):
+        if any(id in rules.spared for id in (backup.id, *(part.snapshot for part in backup.parts))):
             yield backup
-
-
-def _by_rules(newest_first: Sequence[BackupSet], keep: Keep) -> Iterator[BackupSet]:
-    """The sets that `keep` selects: the last few, and the newest of each recent period.
-
-    As in restic, a rule that is not used up also keeps the oldest.
-    """
-    yield from newest_first[: keep.last]
-    for rule, form in _PERIODS.items():
-        periods = {f"{datetime.fromtimestamp(backup.time_s, UTC):{form}}": backup for backup in reversed(newest_first)}
-        yield from [*reversed(periods.values()), *newest_first[-1:]][: getattr(keep, rule)]

@@ -1,0 +1,100 @@
+"""Decides which backups `keep` covers, and which backups of a single volume are forgotten.
+
+`restic forget` cannot decide, because it takes the newest backup of each period for the best one. But users take a
+backup by hand just after they have damaged their data, and a wrong clock dates one in the future.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import UTC, datetime
+from typing import TypeVar
+
+from skep.model.backup_policy import MANUAL_DAYS, Keep, utc_day
+from skep.model.backup_sets import BackupSet, SetReason
+from skep.model.durations import time_text
+from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.planner.backups.clocks import is_future
+from skep.planner.backups.reports import ID_SHOWN
+
+MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0
+"""How long a user's own backup stays, whatever `keep` says. A day more covers a backup that took long."""
+
+NAMED_MAX = 10
+"""The most backups that one event names. More get further events."""
+
+_PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
+_REASONS = {SetReason.SCHEDULE: "scheduled", SetReason.MANUAL: "by hand", SetReason.RELEASE: "before a release"}
+
+_Backup = TypeVar("_Backup", BackupSet, Snapshot)
+
+
+def covered_by(keep: Keep | None, newest_first: Sequence[_Backup], now_s: float) -> Iterator[_Backup]:
+    """The backups that stay, perhaps with repeats. Without `keep`, these are all.
+
+    The rules apply to all backups, to those that precede no release, and to the scheduled ones. Each time they apply
+    once more without those from the future. So an unusual backup stays as long as any other, but takes no other's
+    place.
+    """
+    if keep is None or keep == Keep():
+        yield from newest_first
+        return
+    regular = [backup for backup in newest_first if backup.reason is not SetReason.RELEASE]
+    scheduled = [backup for backup in newest_first if backup.reason is SetReason.SCHEDULE]
+    for candidates in (newest_first, regular, scheduled):
+        yield from _by_rules(candidates, keep)
+        yield from _by_rules([backup for backup in candidates if not is_future(backup.time_s, now_s)], keep)
+    for backup in newest_first:
+        if backup.reason is SetReason.MANUAL and now_s - backup.time_s < MANUAL_S:
+            yield backup
+
+
+def _by_rules(newest_first: Sequence[_Backup], keep: Keep) -> Iterator[_Backup]:
+    """The backups that `keep` selects: the last few, and the newest of each recent period.
+
+    As in restic, a rule that is not used up also keeps the oldest.
+    """
+    yield from newest_first[: keep.last]
+    for rule, form in _PERIODS.items():
+        newest_of: dict[str, _Backup] = {}
+        for backup in newest_first:
+            newest_of.setdefault(f"{datetime.fromtimestamp(backup.time_s, UTC):{form}}", backup)
+        yield from [*newest_of.values(), *newest_first[-1:]][: getattr(keep, rule)]
+
+
+def surplus_backups(
+    listing: Listing, cluster: str, volume: str, keep: Keep | None, spared: Collection[str], now_s: float
+) -> list[str]:
+    """The IDs of a volume's own backups to forget. Those of other clusters and Swarms stay, as do the `spared` IDs."""
+    own = (cluster, listing.origin, volume, SnapshotKind.BACKUP)
+    backups = [found for found in listing.snapshots if (found.cluster, found.origin, found.volume, found.kind) == own]
+    newest_first = sorted(backups, key=lambda backup: backup.time_s)[::-1]
+    kept = {*spared, *(backup.id for backup in covered_by(keep, newest_first, now_s))}
+    # A snapshot's time is its node's, which may be far behind. The day of a user's request is the server's.
+    kept |= {backup.id for backup in backups if backup.manual_on >= utc_day(now_s - MANUAL_S)}
+    return [backup.id for backup in newest_first if backup.id not in kept]
+
+
+# --- Reports
+
+
+def listed_ids(listing: Listing) -> set[str]:
+    """The IDs of all snapshots in a listing, with the seals of its sets."""
+    return {snapshot.id for snapshot in listing.snapshots}.union(*(backup.seals for backup in listing.sets))
+
+
+def backups_among(listing: Listing, ids: Collection[str]) -> list[BackupSet | Snapshot]:
+    """The backups that end with these snapshots: sets by their seals, and a volume's own. Drafts are no backups."""
+    sets = [backup for backup in listing.sets if all(seal in ids for seal in backup.seals)]
+    singles = [found for found in listing.snapshots if found.kind is SnapshotKind.BACKUP and found.id in ids]
+    return [*sets, *singles]
+
+
+def forgotten_events(subject: str, repository: str, backups: Sequence[BackupSet | Snapshot]) -> list[tuple[str, str]]:
+    """The reasons and messages of the events that name forgotten backups. `subject` is such as `stack shop`."""
+    names = [f"{backup.id[:ID_SHOWN]} of {time_text(backup.time_s)} ({_REASONS[backup.reason]})" for backup in backups]
+    events = []
+    for start in range(0, len(names), NAMED_MAX):
+        named = names[start : start + NAMED_MAX]
+        noun = "backups" if named[1:] else "backup"
+        message = f"`keep` of {subject} has removed from repository {repository} the {noun} {', '.join(named)}"
+        events.append(("BackupForgotten", message))
+    return events
