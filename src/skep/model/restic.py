@@ -237,9 +237,13 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """Measure a volume without creating it. Needs no repository. Ends with `Space`."""
+    """Measure a volume without creating it. Needs no repository. Ends with `Space`.
+
+    is_expected: on a Swarm, a missing volume ends with NO_VOLUME instead. That spares the second job, for the disk.
+    """
 
     volume: str
+    is_expected: bool = False
 
 
 _OfSets = Seal | ListSets | Forget | CopyVolume

@@ -194,9 +194,14 @@ class ResticJobs:
             self._passing.pop(order.name, None)
         return state.outcome or _timeout_failure(state, limit_s)
 
-    async def measure(self, cluster: str, node: str, volume: str) -> Space | JobFailure:
-        """Measure a volume on a node, and the free space of its disk."""
-        outcome = await self._look(cluster, node, "", Measure(volume), PROBE_S)
+    async def measure(self, cluster: str, node: str, volume: str, *, is_expected: bool = False) -> Space | JobFailure:
+        """Measure a volume on a node, and the free space of its disk.
+
+        `is_expected` changes only the cost: it spares a job if the volume exists, and adds one if it is missing.
+        """
+        outcome = await self._look(cluster, node, "", Measure(volume, is_expected), PROBE_S)
+        if is_expected and isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_VOLUME:
+            return await self.measure(cluster, node, volume)
         assert isinstance(outcome, Space | JobFailure)
         return outcome
 
@@ -296,7 +301,8 @@ class ResticJobs:
 
         A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk.
         """
-        more = [order.name + DISK] if isinstance(order.action, Measure) and not place.source else []
+        may_lack_volume = isinstance(order.action, Measure) and not order.action.is_expected
+        more = [order.name + DISK] if may_lack_volume and not place.source else []
         return {name: self._jobs.named(order.cluster, name, place.source) for name in (order.name, *more)}
 
     # --- Requests

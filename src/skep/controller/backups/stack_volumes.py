@@ -113,7 +113,9 @@ class StackVolumes:
         """Measure each volume on its target, or in a backup on its present node."""
 
         async def measure(item: TransferItem) -> tuple[str, Space | JobFailure]:
-            return item.volume, await self._jobs.measure(cluster, item.target_id or item.home_id, item.volume)
+            node_id = item.target_id or item.home_id
+            is_at_home = node_id == item.home_id and not item.is_new
+            return item.volume, await self._jobs.measure(cluster, node_id, item.volume, is_expected=is_at_home)
 
         return dict(await asyncio.gather(*map(measure, items)))
 

@@ -6,6 +6,7 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.driver import StackTransferDriver
+from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.scratch import ScratchCleaner
 from skep.controller.sets.sweeps import ScratchSweeper
@@ -20,8 +21,9 @@ class SetFeature(Feature):
         clock = core.clock
         supervisor = core.supervisor
         self._is_shared = core.options.host is not None
+        dump_spaces = DumpSpaces(backups.jobs, clock)
         plans = StackTransferPlanner(
-            records, backups.cluster_volumes, backups.policies, backups.stack_volumes, backups.jobs
+            records, backups.cluster_volumes, backups.policies, backups.stack_volumes, backups.jobs, dump_spaces
         )
         app_jobs = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known

@@ -12,6 +12,7 @@ Several skep servers may share one *store*, skep's own database, and only the *l
 Read `driver.py` first. The decisions are pure functions in `planner/sets/`; this package observes and acts.
 
 - `transfers.py` takes a request, has `plans.py` plan or refuse it, and stores the transfer.
+  `dump_spaces.py` measures the disks that a backup's dumps go to.
 - `driver.py` takes each stored transfer to its end. `app_jobs.py` runs its dumps, copies, loads and verifications.
 - `scratch.py` removes its temporary objects, and `sweeps.py` those that a crash or a dead node has left behind.
 - `gaps.py` stands apart: it lists what no backup would bring back after the loss of all hosts.

@@ -37,6 +37,7 @@ from skep.planner.sets import app_outcomes, app_requests
 from skep.planner.sets.app_requests import ERROR_LINES, Chore, Original
 from skep.planner.stacks.objects import with_deployed_names
 from skep.ports import Clock, Engine
+from skep.service_updates import send_update
 from skep.specs.hidden_values import HiddenValues, values_of_service
 from skep.store.documents import spec_of
 
@@ -81,6 +82,7 @@ class AppJobs:
         self._clock = clock
         self._engine_of = engine_of
         self._watches: dict[str, _Watch] = {}
+        self._retired: set[str] = set()
 
     async def create(self, order: AppOrder) -> None:
         """Create the order's job, unless it exists. Raises RejectedError if it cannot start."""
@@ -143,6 +145,20 @@ class AppJobs:
         has_helper_ended = await self._driver(order, _HELPER).end()
         return has_job_ended and has_helper_ended
 
+    async def retire(self, order: AppOrder) -> None:
+        """Have Swarm remove the container of a job whose success is stored. The service keeps its name taken.
+
+        Docker takes 2 s to remove a container that is on a network, which the clean-up would otherwise wait for. This
+        only saves time, so it is tried once, and may fail.
+        """
+        if order.name in self._retired:
+            return
+        self._retired.add(order.name)
+        with suppress(UnavailableError, NotReadyError, RejectedError, ConflictError, NotFoundError):
+            async with self._jobs.manager(order.cluster) as manager:
+                if service := await service_named(manager, order.name):
+                    await send_update(manager, service, app_requests.retired(service.spec), may_rerun=True, tasks=())
+
     async def remove(self, order: AppOrder) -> None:
         """Remove the services of the job and its helper. Call `stop` first if it may still run.
 
@@ -150,6 +166,7 @@ class AppJobs:
         """
         for suffix in ("", _HELPER):
             await self._driver(order, suffix).remove()
+        self._retired.discard(order.name)
         self._watches.pop(order.name, None)
 
     def _driver(self, order: AppOrder, suffix: str = "") -> JobDriver:

@@ -256,7 +256,10 @@ class StackTransferDriver:
             await store_unless_changed(steps.failed(stored, "; ".join(str(error).splitlines())))
 
     async def _act(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> None:
-        """Create the job of each running step that has none. The next cycle sees a rejection as the job's failure."""
+        """Create the job of each running step that has none. The next cycle sees a rejection as the job's failure.
+
+        Then retire the jobs of the finished dumps, so that their containers are gone before the clean-up.
+        """
         for step in stored.running:
             if facts.jobs.get(step.number) is not None:
                 continue
@@ -267,6 +270,9 @@ class StackTransferDriver:
                     await self._restic_jobs.create(self._restic_order(stored, step))
                 elif step.kind is StackStep.VOLUMES:
                     await self._drive_volume_transfer(stored, step, work)
+        for step in stored.steps:
+            if step.kind is StackStep.DUMP and step.state == "done":
+                await self._app_jobs.retire(app_order(stored, step))
 
     async def _drive_volume_transfer(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:
         """Start the transfer that saves or fills the real volumes, and tell it when the loads in place are complete.

@@ -14,6 +14,7 @@ from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy
+from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
@@ -42,6 +43,7 @@ class StackTransferPlanner:
     policies: gives each stack's backup policy, and the volumes that belong to its sets.
     volumes: plans and starts the volume transfer, which stops the services and saves or fills the real volumes.
     jobs: runs restic.
+    dump_spaces: measures the volumes whose dumps a backup takes.
     """
 
     records: StackTransferRecords
@@ -49,6 +51,7 @@ class StackTransferPlanner:
     policies: Policies
     volumes: StackVolumes
     jobs: ResticJobs
+    dump_spaces: DumpSpaces
 
     # --- Stacks
 
@@ -101,7 +104,12 @@ class StackTransferPlanner:
     # --- Plans
 
     async def prepare(
-        self, stored: StoredStackTransfer, observed: StackObservation, known_set: BackupSet | None = None
+        self,
+        stored: StoredStackTransfer,
+        observed: StackObservation,
+        known_set: BackupSet | None = None,
+        *,
+        is_dry_run: bool = False,
     ) -> Planned:
         """Give a transfer its parts and steps. Raises RefusedError with a line for each refusal.
 
@@ -110,7 +118,7 @@ class StackTransferPlanner:
         request = stored.request
         assert request is not None
         if request.kind is BACKUP:
-            return await self._plan_backup(stored, observed)
+            return await self._plan_backup(stored, observed, is_dry_run=is_dry_run)
         backup = known_set
         warnings: list[str] = []
         if backup is None:
@@ -119,7 +127,9 @@ class StackTransferPlanner:
             return await self._plan_drill(request, stored, observed, backup)
         return await self._plan_restore(request, stored, observed, backup, warnings)
 
-    async def _plan_backup(self, stored: StoredStackTransfer, observed: StackObservation) -> Planned:
+    async def _plan_backup(
+        self, stored: StoredStackTransfer, observed: StackObservation, *, is_dry_run: bool
+    ) -> Planned:
         """Plan a backup. A dump is written to its database's disk, so a lack of space there needs `force`."""
         stack = observed.stack
         # After a rebuild, writes to repositories are paused. The rebuild may be a rehearsal, and the original
@@ -128,7 +138,7 @@ class StackTransferPlanner:
             raise RefusedError(refusal)
         volumes_plan = await self.volumes.plan(plans.volumes_request(stored, stack, plans.items_to_back_up(observed)))
         dumps = [item for item in volumes_plan.items if item.is_dump]
-        spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, item.home_id, item.volume) for item in dumps))
+        spaces = await self.dump_spaces.measure(stack.cluster, dumps, is_dry_run=is_dry_run)
         measured = list(zip(dumps, spaces, strict=True))
         volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items)

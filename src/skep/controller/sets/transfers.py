@@ -66,7 +66,7 @@ class StackTransfers:
     async def plan(self, request: StackTransferRequest) -> StackTransferPlanView:
         """Describe what `start` would do. Raises RefusedError with a line for each refusal. Its jobs only read."""
         self._observations.require_started()
-        _, plan = await self._prepare(request, await self._observe(request))
+        _, plan = await self._prepare(request, await self._observe(request), is_dry_run=True)
         return plan
 
     async def _observe(self, request: StackTransferRequest) -> StackObservation:
@@ -75,13 +75,18 @@ class StackTransfers:
         return await self._planner.observe(stack)
 
     async def _prepare(
-        self, request: StackTransferRequest, observed: StackObservation, known_set: BackupSet | None = None
+        self,
+        request: StackTransferRequest,
+        observed: StackObservation,
+        known_set: BackupSet | None = None,
+        *,
+        is_dry_run: bool = False,
     ) -> Planned:
         """Turn a request into a transfer that is ready to be stored, and its plan."""
         self._require_idle(request.stack)
         repository = repository_for(request, observed.stack.policy, self._planner.jobs.repositories)
         bare = plans.bare_transfer(request, observed.stack.cluster, repository, self._clock.wall_s())
-        return await self._planner.prepare(bare, observed, known_set)
+        return await self._planner.prepare(bare, observed, known_set, is_dry_run=is_dry_run)
 
     def _require_idle(self, stack: str) -> None:
         if active := self.records.of(stack).active:

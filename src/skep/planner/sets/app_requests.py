@@ -18,6 +18,7 @@ from skep.model.placeholders import literal, with_workload
 from skep.model.restic import HELPER_LABEL
 from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
+from skep.planner.runs.copies import sealed
 
 FOLDER = "/skep-scratch"
 """Where a command or helper job mounts the volume that it works on."""
@@ -213,6 +214,11 @@ def app_service(order: AppOrder, original: Original, labels: Mapping[str, str]) 
         Networks=[{"Target": network} for network in networks],
         Resources=if_set(Limits=value_at(template, "Resources", "Limits")),
     )
+
+
+def retired(job: JsonObject) -> JsonObject:
+    """The spec of a finished job that has no task, and never gets another. Its log is gone with the task."""
+    return {**sealed(job), "Mode": {"Replicated": {"Replicas": 0}}}
 
 
 def copy_network(order: AppOrder, labels: Mapping[str, str]) -> JsonObject:

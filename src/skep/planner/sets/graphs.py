@@ -60,7 +60,7 @@ def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]
     begin = graph.add(StackStep.QUEUED)
     match stored.transfer.kind:
         case StackTransferKind.BACKUP:
-            _backup(graph, begin, stored.transfer.parts)
+            _backup(graph, begin, stored)
         case StackTransferKind.RESTORE:
             _restore(graph, begin, stored, services)
         case StackTransferKind.DRILL:
@@ -70,19 +70,21 @@ def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]
     return replace(stored, steps=(replace(queued, state="started"), *rest))
 
 
-def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
+def _backup(graph: Graph, begin: int, stored: StoredStackTransfer) -> None:
     """Add the steps of a backup.
 
     The dumps come before the files, so that each row of a database finds the upload that it names. They are saved to
-    the repository only after the services have started again, to keep the stop short.
+    the repository one by one, beside the files. If the files need a stop, the dumps wait, to keep that stop short.
     """
+    parts = stored.transfer.parts
     dumps = [part for part in parts if part.service]
+    before_save = [graph.add(StackStep.DUMP, [begin], part) for part in dumps]
+    if files := [item for item in stored.items_by_volume.values() if not item.is_dump]:
+        volumes = graph.add_last(StackStep.VOLUMES)
+        if not all(item.is_running for item in files):
+            before_save = [volumes]
     for part in dumps:
-        graph.add(StackStep.DUMP, [begin], part)
-    if len(dumps) < len(parts):
-        graph.add_last(StackStep.VOLUMES)
-    for part in dumps:
-        graph.add_last(StackStep.SAVE, part)
+        before_save = [graph.add(StackStep.SAVE, before_save, part)]
     graph.add_last(StackStep.SEAL, parts[0])
 
 

@@ -482,6 +482,10 @@ def _after_failure(
         # The first backup creates the repository. A later step does not, since the earlier parts would be missing.
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)
         return _with_step(replace(stored, steps=(*stored.steps, init)), replace(retry, after=(init.number,)))
+    beside = [other for other in stored.steps if other.kind is StackStep.VOLUMES and other.number not in step.after]
+    if cause is Cause.NO_REPOSITORY and step.kind is StackStep.SAVE and beside:
+        # The volume transfer creates the repository, so the dump is saved after it.
+        return _with_step(stored, replace(retry, after=(*step.after, beside[0].number)))
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind is StackStep.SEAL and step.node:
         return _with_step(stored, replace(retry, node=""))  # a seal reads no volume, so any node can write it
     if cause is Cause.LOCKED and step.kind in (StackStep.SAVE, StackStep.SEAL) and step.tries < LOCKED_TRIES:

@@ -1,0 +1,42 @@
+"""Measures the volumes of databases before their dumps: each one's size, and the free space of its disk."""
+
+import asyncio
+from collections.abc import Sequence
+
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.model.restic import JobFailure, Space
+from skep.model.transfers import TransferItem
+from skep.ports import Clock
+
+FRESH_S = 10.0
+"""How long a plan's measurement serves the start of its backup. A queued backup waits far longer for its dump."""
+
+
+class DumpSpaces:
+    """Measures for the plans and starts of backups.
+
+    A client shows a plan, and then starts the backup. That start takes the plan's measurement, once.
+    """
+
+    def __init__(self, jobs: ResticJobs, clock: Clock) -> None:
+        self._jobs = jobs
+        self._clock = clock
+        self._planned: dict[tuple[str, str, str], tuple[float, Space]] = {}
+        """By cluster, node and volume, the monotonic time and the result of a plan's measurement."""
+
+    async def measure(
+        self, cluster: str, items: Sequence[TransferItem], *, is_dry_run: bool
+    ) -> list[Space | JobFailure]:
+        """Measure each volume on its node. A dry run always measures anew."""
+        return await asyncio.gather(*(self._measure(cluster, item, is_dry_run=is_dry_run) for item in items))
+
+    async def _measure(self, cluster: str, item: TransferItem, *, is_dry_run: bool) -> Space | JobFailure:
+        key = (cluster, item.home_id, item.volume)
+        if (planned := self._planned.pop(key, None)) and not is_dry_run:
+            measured_s, planned_space = planned
+            if self._clock.monotonic_s() - measured_s < FRESH_S:
+                return planned_space
+        space = await self._jobs.measure(cluster, item.home_id, item.volume, is_expected=True)
+        if is_dry_run and isinstance(space, Space):
+            self._planned[key] = (self._clock.monotonic_s(), space)
+        return space

@@ -1,0 +1,91 @@
+"""The jobs that a small backup costs, and the checks that stay without the others."""
+
+import pytest
+
+from skep.controller.sets.dump_spaces import FRESH_S
+from skep.model.errors import RefusedError
+from tests.sim.sets.application import BACKUP, DATA, DRILL, Application, with_application
+
+pytestmark = pytest.mark.slow
+
+
+async def opened(app: Application) -> None:
+    """Deploy the stack with a backup that stops nothing, and take the first set, which creates the repository."""
+    app.policy["while"] = "running"
+    await app.open()
+    await app.do(BACKUP)
+    await app.sim.clock.sleep(60)
+
+
+def created_services(app: Application) -> int:
+    return app.sim.world.acts["create service"]
+
+
+@with_application
+async def test_a_plan_and_its_backup_take_six_jobs(app: Application) -> None:
+    await opened(app)
+    before = created_services(app)
+    await app.plan(BACKUP)
+    assert created_services(app) - before == 1
+    await app.start(BACKUP)
+    assert created_services(app) - before == 1
+    await app.reach("clean")
+    # The dump and its helper, a snapshot of each part, and the seal.
+    assert created_services(app) - before == 6
+    assert ((await app.result()).state, len(app.sealed())) == ("succeeded", 2)
+
+
+@with_application
+async def test_only_the_next_start_takes_a_fresh_plans_measurement(app: Application) -> None:
+    await opened(app)
+    free = app.restic.free_bytes
+    node = app.home(DATA).id
+    roomy = free[node]
+    assert not (await app.plan(BACKUP)).losses
+    free[node] = 1000
+    await app.sim.clock.sleep(FRESH_S)
+    with pytest.raises(RefusedError, match="may fill its database's disk"):
+        await app.start(BACKUP)
+
+    assert (await app.plan(BACKUP)).losses
+    free[node] = roomy
+    assert not (await app.plan(BACKUP)).losses
+
+    free[node] = 1000
+    assert (await app.plan(BACKUP)).losses
+    with pytest.raises(RefusedError, match="may fill its database's disk"):
+        await app.start(BACKUP)
+    free[node] = roomy
+    await app.do(BACKUP)
+
+
+@with_application
+async def test_a_dump_is_saved_beside_files_that_need_no_stop(app: Application) -> None:
+    await opened(app)
+    await app.start(BACKUP)
+    await app.reach("save")
+    [stored] = app.core.sets.records.unfinished()
+    assert [step.kind for step in stored.running] == ["volumes", "save"]
+    await app.result()
+    assert [words for _, words in app.restic.calls].count(["init"]) == 1
+    assert (await app.do(DRILL)).proof == "verified"
+
+
+@with_application
+async def test_a_dump_is_saved_only_after_a_stop(app: Application) -> None:
+    await app.open()
+    await app.start(BACKUP)
+    await app.reach("save")
+    [stored] = app.core.sets.records.unfinished()
+    assert not stored.has_left("volumes")
+    assert (await app.result()).state == "succeeded"
+
+
+@with_application
+async def test_a_finished_dump_keeps_its_name_and_wants_no_task(app: Application) -> None:
+    await opened(app)
+    backup = await app.start(BACKUP)
+    await app.reach("seal")
+    dump = app.swarm.services.named(f"skep-dump-{backup.set_id}-1")
+    assert dump.spec["Mode"] == {"Replicated": {"Replicas": 0}}
+    assert ((await app.result()).state, app.leftovers()) == ("succeeded", [])
