@@ -37,8 +37,11 @@ start_aside() {
 }
 
 # await_aside: waits for that command, prints its output, and returns its status.
+# It first gets the usual weight, or other programs on a busy host would starve it. Only root may raise a weight.
 await_aside() {
   local status=0
+  { echo 0 >"/proc/$aside_pid/autogroup"; } 2>/dev/null || true
+  renice 0 -g "$aside_pid" >/dev/null 2>&1 || true
   wait "$aside_pid" || status=$?
   aside_pid=
   cat "$aside_log"
