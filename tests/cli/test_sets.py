@@ -38,9 +38,9 @@ SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedu
     ],
 )
 def test_a_wait_ends_with_the_result(shell: Shell, front: FrontDouble, ended: StackTransfer, end: str) -> None:
-    front.stack_transfers.states = deque([RESTORE, ended])
+    front.sets.states = deque([RESTORE, ended])
     result = shell.skep("stack", ended.kind, "stack/shop", "--wait")
-    assert [(request.kind, request.stack) for request in front.stack_transfers.started] == [(ended.kind, "shop")]
+    assert [(request.kind, request.stack) for request in front.sets.started] == [(ended.kind, "shop")]
     assert (result.code, result.out[-len(end) - 1 :]) == (0, f"{end}\n")
 
 
@@ -58,7 +58,7 @@ def test_a_wait_ends_with_the_result(shell: Shell, front: FrontDouble, ended: St
 def test_only_a_success_exits_0(
     shell: Shell, front: FrontDouble, command: str, last: StackTransfer, error: str
 ) -> None:
-    front.stack_transfers.states = deque([last])
+    front.sets.states = deque([last])
     result = shell.skep("stack", *command.split())
     assert (result.code, error in result.err) == (1, True)
 
@@ -85,44 +85,50 @@ def test_a_wait_reports_only_the_kind_that_it_names(
             raise NotFoundError(f"stack {stack} has no transfer {id}")
         return kept[id]
 
-    monkeypatch.setattr(front.stack_transfers, "get", get)
-    front.stack_transfers.known = StackBackupsView("shop", "managers", transfers=tuple(kept.values()))
+    monkeypatch.setattr(front.sets, "get", get)
+    front.sets.known = StackBackupsView("shop", "managers", transfers=tuple(kept.values()))
     result = shell.skep("stack", "wait", "stack/shop", *words.split())
     assert (result.code, told in result.err) == (code, True), result.err
-    assert all(front.stack_transfers.read_only_the_store)
+    assert all(front.sets.read_only_the_store)
 
 
 def test_a_restore_sends_its_options_only_with_a_confirmation(shell: Shell, front: FrontDouble) -> None:
-    front.stack_transfers.planned = replace(STACK_PLAN, losses=("a loss",))
+    front.sets.planned = replace(STACK_PLAN, losses=("a loss",))
     command = "stack restore shop --at 5e7a0000 --node node/w3 --from old --no-save --why test -o json"
     codes = [shell.skep(*f"{command} {flags}".split()).code for flags in ("", "--yes --dry-run", "--yes")]
-    [sent] = front.stack_transfers.started
+    [sent] = front.sets.started
     assert (codes, sent.force, sent.no_save) == ([1, 0, 0], True, True)
     assert (sent.set_id, sent.node, sent.repository, sent.why) == ("5e7a0000", "w3", "old", "test")
 
 
+@pytest.mark.parametrize(("given", "sent"), [("blog", "blog"), ("stack/blog", "blog"), ("shop", "")])
+def test_a_restore_may_read_another_stack(shell: Shell, front: FrontDouble, given: str, sent: str) -> None:
+    shell.skep("stack", "restore", "shop", "--stack", given, "--yes")
+    assert [request.source_stack for request in front.sets.started] == [sent]
+
+
 def test_a_confirmed_restore_takes_the_set_of_its_printed_plan(shell: Shell, front: FrontDouble) -> None:
-    front.stack_transfers.planned = replace(STACK_PLAN, set_id="5e7a1111")
+    front.sets.planned = replace(STACK_PLAN, set_id="5e7a1111")
     shell.skep("stack", "restore", "shop", "--yes")
-    assert [sent.set_id for sent in front.stack_transfers.started] == ["5e7a1111"]
+    assert [sent.set_id for sent in front.sets.started] == ["5e7a1111"]
 
 
 def test_cancel_names_the_transfer_that_it_has_seen(shell: Shell, front: FrontDouble) -> None:
-    front.stack_transfers.states = deque([RESTORE, RESTORE, replace(RESTORE, state=TransferState.CANCELLED)])
+    front.sets.states = deque([RESTORE, RESTORE, replace(RESTORE, state=TransferState.CANCELLED)])
     assert (
         shell.skep("stack", "cancel", "shop", "--wait", "--why", "no").out == "Cancelled the restore of stack shop.\n"
     )
-    assert front.stack_transfers.cancels == [("t2", "no")]
+    assert front.sets.cancels == [("t2", "no")]
 
 
 def test_backups_lists_sets_and_proofs(shell: Shell, front: FrontDouble, server: Running) -> None:
     sets = (replace(SET, proof=Proof.VERIFIED, restore_s=42.0), replace(SET, id="01d00000", time_s=SET.time_s - 60))
     known = StackBackupsView("shop", "managers", sets, (FAILED, DRILLED, BACKED_UP), DRILLED, policy="a policy")
-    front.stack_transfers.known = known
+    front.sets.known = known
     check_golden("stack-backups", shell.skep("stack", "backups", "shop").out)
     assert complete_names("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
 
-    front.stack_transfers.known = replace(known, errors=("cannot read it",))
+    front.sets.known = replace(known, errors=("cannot read it",))
     result = shell.skep("stack", "backups", "shop", "-o", "json")
     assert (result.code, result.err, len(json.loads(result.out)["sets"])) == (1, "skep: cannot read it\n", 2)
 
@@ -156,6 +162,6 @@ def test_a_terminal_asks_and_gets_the_planned_backup(shell: Shell, front: FrontD
     front.volumes.change = test_volumes.PLAN
     commands = ("stack restore shop --at 1h", "volume restore shop_data", "volume rm shop_data")
     assert {answered(shell, command, keys) for command in commands} == {int(not agrees)}
-    assert [(sent.set_id, sent.force) for sent in front.stack_transfers.started] == [(SET.id, False)] * agrees
+    assert [(sent.set_id, sent.force) for sent in front.sets.started] == [(SET.id, False)] * agrees
     assert [(sent.snapshot, sent.force) for sent in front.transfers.started] == [("4bba301e", True)] * agrees
     assert [sent.force for sent, _ in front.volumes.requests if not sent.dry_run] == [False] * agrees

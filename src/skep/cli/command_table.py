@@ -407,12 +407,20 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
     source = _repository_option("--from", default="that of the stack's policy")
     at = _at_option("set")
     spare = _node_option("Restore the volumes here that have no working node.")
+    other = option(
+        "source_stack",
+        "--stack",
+        metavar="STACK",
+        convert=given_name,
+        completes="stack",
+        help="Read this stack's sets.",
+    )
     awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     rows = {
         "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, OUTPUT),
-        "restore": (at, spare, source, *REPLACES, *changes),
+        "restore": (at, other, spare, source, *REPLACES, *changes),
         "drill": (at, _node_option("Run the drill on this node."), source, *changes),
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,

@@ -33,6 +33,8 @@ class Part:
     dumped_by: the full name of the service whose dump it holds, or empty if it holds the volume's files.
     volume_bytes: beside a dump, the size of the volume itself, or 0 if that is unknown.
     recipe: skep's own commands that made the dump, such as `postgres/1`. Empty for files, and for a user's `dump`.
+    mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
+    source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
     """
 
     volume: str
@@ -42,6 +44,8 @@ class Part:
     dumped_by: str = ""
     volume_bytes: int = 0
     recipe: str = ""
+    mount: str = ""
+    source: str = ""
 
     @property
     def is_dump(self) -> bool:
@@ -59,6 +63,7 @@ class BackupSet:
     seals: the IDs of its seals. A repeated job leaves a second one.
     missing: the volumes whose parts are no longer in the repository.
     is_readable: false if this version of skep does not understand the seal. It then has no parts.
+    into: the stack that a restore is to fill from it, if that is another than its own.
     """
 
     id: str
@@ -73,10 +78,16 @@ class BackupSet:
     seals: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     is_readable: bool = True
+    into: str = ""
 
     @property
     def name(self) -> SetName:
         return SetName(self.stack, self.id)
+
+    @property
+    def restore_command(self) -> str:
+        """The command that restores a set of this stack, without the options that choose the set."""
+        return restore_command(self.into, self.stack) if self.into else restore_command(self.stack)
 
     @property
     def is_whole(self) -> bool:
@@ -93,6 +104,11 @@ class BackupSet:
         if not self.is_readable:
             return "a newer version of skep has written it, or its tags were changed"
         return f"the repository has lost its snapshot of {' and '.join(self.missing)}" if self.missing else ""
+
+
+def restore_command(stack: str, source_stack: str = "") -> str:
+    """The command that restores a stack from its own sets, or from those of `source_stack`."""
+    return f"skep stack restore {stack}" + (f" --stack {source_stack}" if source_stack else "")
 
 
 def new_set_id(cluster: str, stack: str, transfer_id: str, created_s: float) -> str:

@@ -76,6 +76,7 @@ class StackTransferRequest:
     never_stops: a backup is refused if it would stop a service.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
+    source_stack: a restore reads the sets of this other stack.
     """
 
     kind: StackTransferKind
@@ -94,6 +95,7 @@ class StackTransferRequest:
     due_s: float = 0.0
     id: str = ""
     never_stops: bool = False
+    source_stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +122,8 @@ class StackTransfer:
     `setId` names the set that it takes or reads, whose data is of `setSeconds`. A backup's counts only if it succeeds.
     `services` were stopped for `outageSeconds`. `restoreSeconds` is how long a restore or drill took to have the data
     back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
-    `undo` has the commands that take a restore back. The other fields are those of a volume's transfer.
+    `undo` has the commands that take a restore back. `sourceStack` is set if a restore reads another stack's set.
+    The other fields are those of a volume's transfer.
     """
 
     id: str
@@ -151,6 +154,7 @@ class StackTransfer:
     failed_step: StackStep | None = None
     warning: str = ""
     undo: tuple[str, ...] = ()
+    source_stack: str = ""
 
     @property
     def is_active(self) -> bool:
@@ -281,6 +285,7 @@ class StoredStackTransfer:
         the ID that users see, it never comes again.
     volumes: the request for the transfer of the real volumes. It has an item for each part, in their order.
     volume_bytes: in a backup, the sizes of the volumes whose dumps it takes.
+    mount_points: where the stack mounts each volume, for a backup's seal.
     basis: the `StackObservation.fingerprint` for which a backup was planned.
     revision, images: those that ran at the wall time `begun_s`.
     outcome: its state after the clean-up, if it has failed or was cancelled.
@@ -292,6 +297,7 @@ class StoredStackTransfer:
     volumes: StackVolumesRequest | None = None
     steps: tuple[StoredStep, ...] = ()
     volume_bytes: tuple[tuple[str, int], ...] = ()
+    mount_points: tuple[tuple[str, str], ...] = ()
     basis: str = ""
     begun_s: float = 0.0
     revision: int = 0

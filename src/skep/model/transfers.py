@@ -293,6 +293,7 @@ class TransferItem:
     is_new: that node has no such volume.
     is_dump: its data comes from a dump, by way of the volume `scratch` on that node, or else is loaded in place.
     has_fallback: its home is still in the Swarm, and the copy there is whole.
+    source: its name in `snapshot`, if that is of another stack's set.
     """
 
     volume: str
@@ -319,6 +320,7 @@ class TransferItem:
     scratch: str = ""
     has_fallback: bool = False
     awaits: str = ""
+    source: str = ""
 
     @property
     def loads_in_place(self) -> bool:
@@ -332,6 +334,7 @@ class StackVolumesRequest:
 
     set_id: the set whose parts a backup saves.
     node: gets the volumes that have no node, or whose node takes no containers.
+    source_stack: the other stack whose set a restore reads, if any.
     """
 
     kind: TransferKind
@@ -346,6 +349,7 @@ class StackVolumesRequest:
     node: str = ""
     stop_s: float = STOP_DEADLINE_S
     no_save: bool = False
+    source_stack: str = ""
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -435,7 +439,7 @@ class StoredTransfer:
 
     For the volumes of a stack:
 
-    set_id: the set that it saves or restores.
+    set_id: the set that it saves or restores. `source_stack` is set if that is another stack's.
     dependants: the workloads that stop too, because they depend on those that use the volumes.
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
@@ -467,6 +471,7 @@ class StoredTransfer:
     turn_s: float = 0.0
     is_loaded: bool = False
     is_outdated: bool = False
+    source_stack: str = ""
 
     @property
     def items(self) -> tuple[TransferItem, ...]:

@@ -71,15 +71,18 @@ class StackRestoreBody(StackDrillBody):
     """A request to restore a stack from a set.
 
     node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
-    snapshot of that data, which gives up the way back. The other fields are as for a drill.
+    snapshot of that data, which gives up the way back. sourceStack: read the sets of this other stack, which may have
+    been removed, and match the volumes by their keys. The other fields are as for a drill.
     """
 
     kind = StackTransferKind.RESTORE
 
     no_save: bool = False
+    source_stack: Name | None = None
 
     def to_request(self, stack: str, request: Request) -> StackTransferRequest:
-        return replace(super().to_request(stack, request), no_save=self.no_save)
+        source = "" if self.source_stack == stack else self.source_stack
+        return replace(super().to_request(stack, request), no_save=self.no_save, source_stack=source or "")
 
 
 class StackCancelBody(Body):

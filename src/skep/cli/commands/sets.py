@@ -38,6 +38,7 @@ def restore(
     node: str | None,
     confirmed: bool,
     no_save: bool,
+    source_stack: str | None,
     form: str,
     **options: Any,
 ) -> None:
@@ -46,13 +47,19 @@ def restore(
     Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
     the services run. Then it stops them, saves the present data, and starts them when all volumes are back.
 
+    With --stack, the set is another stack's, which stays untouched and may have been removed. Volumes are matched by
+    their keys in the stack files. A volume that another stack mounts is refused.
+
     \b
     Examples:
       skep stack restore shop --wait
       skep stack restore shop --at 2026-01-02T15:00 --dry-run
       skep stack restore shop --node worker-3 --yes --wait
+      skep stack restore shop-copy --stack shop --at 2d --wait
     """
     fields = {**_source(at), "node": node, "force": confirmed, "noSave": no_save}
+    if source_stack:  # an older server refuses the field
+        fields["sourceStack"] = source_stack.removeprefix("stack/")
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
 
 
@@ -130,7 +137,7 @@ def backups(client: Client, name: str, repository: str, form: str) -> None:
     """List a stack's sets, and its backups, restores and drills.
 
     Both lists begin with the newest. skep reads the sets from the repository, with a short job. If that fails, it lists
-    only the last one, and exits 1.
+    only the last one, and exits 1. The stack may have been removed.
 
     \b
     Examples:
@@ -180,6 +187,8 @@ class _Requests(TransferRequests):
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             return f"Stack {stack} is backed up to {ended['repository']}, as {name}{size}."
+        if other := ended.get("sourceStack"):
+            name = f"stack {other}'s {name}"
         source = f"{name} of {moment(ended['setSeconds'])}"
         if ended["kind"] == "restore":
             return f"Stack {stack} is restored from {source}."

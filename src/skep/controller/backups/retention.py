@@ -128,6 +128,8 @@ class Retentions:
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:
             keep = None  # a `keep` that came with a release waits for the next backup
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | self._in_use()
+        # A restore of another stack may read one of these sets, and is not in this stack's record.
+        spared |= {stored.transfer.set_id for stored in self.stacks.unfinished() if stored.transfer.source_stack}
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)
         return snapshots_to_forget(listing, rules, self.clock.wall_s())
 

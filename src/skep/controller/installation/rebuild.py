@@ -134,7 +134,7 @@ class Rebuilds:
         for fill in (fill for fill in findings.begun if fill.backup and fill.stack in stacks):
             good = (transfer for transfer in self.records.of(fill.stack).transfers if transfer.state is succeeded)
             last = next((transfer for transfer in good if transfer.kind is StackTransferKind.RESTORE), None)
-            if last and last.set_id != fill.id:
+            if last and last.set_id != fill.id and not last.source_stack:
                 if isinstance(listing := await self._list(last.repository, findings.nodes), JobFailure):
                     raise RefusedError(f"cannot read repository {last.repository}: {listing.message}")
                 sets += [backup for backup in listing.sets if backup.id == last.set_id]

@@ -16,15 +16,16 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.model.app_jobs import scratch_name
-from skep.model.backup_sets import BackupSet
+from skep.model.backup_policy import StackPolicy
+from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
-from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.plans import why_closed
+from skep.planner.backups.members import CoveredStack, Member
+from skep.planner.backups.plans import repository_for, why_closed
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sets import choice, plans
+from skep.planner.sets import choice, other_stacks, plans
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.volumes.sites import site_of
@@ -67,13 +68,46 @@ class StackTransferPlanner:
         may wait for their data and not exist yet.
         """
         if (document := await self.document(name)) is None:
-            names = (
-                other.key.name for other in await self.cluster_volumes.catalog.list(Kind.STACK) if not other.removed
-            )
-            raise NotFoundError(f"there is no stack {name}{did_you_mean(name, names) or '. Deploy it first'}")
+            raise await self.unknown_stack(name)
         if stack := (await self.policies.stacks(declared=declared, only=name)).get(name):
             return stack
         raise RefusedError(document.fault or f"stack {name} has no cluster yet")
+
+    async def unknown_stack(self, name: str) -> NotFoundError:
+        """The error for a stack that does not exist."""
+        if self.records.document(name).last_good:
+            return NotFoundError(
+                f"stack {name} was removed, and its sets remain: see `skep stack backups {name}`. To restore one, "
+                f"deploy the stack again, or fill another with `{restore_command('OTHER', name)}`"
+            )
+        names = (other.key.name for other in await self.cluster_volumes.catalog.list(Kind.STACK) if not other.removed)
+        return NotFoundError(f"there is no stack {name}{did_you_mean(name, names) or '. Deploy it first'}")
+
+    async def owner_of_sets(self, name: str, cluster: str = "") -> CoveredStack:
+        """Find a stack whose sets are to be read. Raises NotFoundError or RefusedError.
+
+        A stack that does not exist may still have sets. It gets no services, and the cluster and volumes of its last
+        backup. If the store knows none, it gets `cluster`, or else the only Swarm.
+        """
+        if await self.document(name):
+            return await self.stack(name)
+        last = self.records.document(name).last_good
+        names = await self.cluster_volumes.clusters.names()
+        swarms = [name for name in names if not self.cluster_volumes.is_plain(name)]
+        if last and last.cluster in swarms:
+            cluster = last.cluster
+        if not cluster and len(swarms) != 1:
+            raise await self.unknown_stack(name)
+        members = tuple(Member(part.volume) for part in last.parts) if last else ()
+        return CoveredStack(cluster or swarms[0], name, StackPolicy(""), members, (), {})
+
+    async def source_repository(self, request: StackTransferRequest, stack: CoveredStack) -> str:
+        """Choose the repository for a restore from another stack: by that one's policy, or else its last backup."""
+        source = await self.owner_of_sets(request.source_stack, stack.cluster)
+        last = self.records.document(source.name).last_good
+        known = self.jobs.repositories
+        usual = source.policy.to or (last.repository if last and last.repository in known else "")
+        return repository_for(replace(request, stack=source.name), StackPolicy(usual), known)
 
     async def observe(self, stack: CoveredStack) -> StackObservation:
         """Read the present state of the stack's services, and of the Swarm. Raises RefusedError on a plain Engine."""
@@ -92,14 +126,14 @@ class StackTransferPlanner:
         is_deploying = document is not None and _is_deploying(document, revision)
         return StackObservation(stack, data, revision, is_deploying, stopped)
 
-    async def listing(self, observed: StackObservation, repository: str) -> Listing | JobFailure:
-        """List the stack's sets in a repository, with a restic job.
+    async def listing(self, observed: StackObservation, repository: str, of: str = "") -> Listing | JobFailure:
+        """List the stack's sets in a repository, or those `of` another stack, with a restic job.
 
         The job runs on a node of the volumes if one takes jobs, because a folder repository may be only there.
         """
         nodes = (site_of(observed.data, member.volume).node for member in observed.stack.members)
         node_id = next((node.id for node in nodes if node and not why_closed(node)), "")
-        return await self.jobs.listing(observed.stack.cluster, node_id, repository, ListSets(observed.stack.name))
+        return await self.jobs.listing(observed.stack.cluster, node_id, repository, ListSets(of or observed.stack.name))
 
     # --- Plans
 
@@ -123,9 +157,20 @@ class StackTransferPlanner:
         warnings: list[str] = []
         if backup is None:
             backup, warnings = await self._choose_set(request, stored.transfer.repository, observed)
+        if request.source_stack:
+            backup, left_out = other_stacks.translated(backup, observed.stack)
+            await self._require_unshared(observed, backup)
+            warnings += left_out
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         return await self._plan_restore(request, stored, observed, backup, warnings)
+
+    async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
+        """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
+        specs = await self.cluster_volumes.specs(observed.stack.cluster)
+        volumes = [part.volume for part in backup.parts]
+        if refusals := [*other_stacks.sharing_refusals(observed.stack.name, volumes, observed.data, specs)]:
+            raise RefusedError("\n".join(refusals))
 
     async def _plan_backup(
         self, stored: StoredStackTransfer, observed: StackObservation, *, is_dry_run: bool
@@ -143,6 +188,7 @@ class StackTransferPlanner:
         volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items)
         stored = replace(stored, volume_bytes=volume_bytes, basis=observed.fingerprint)
+        stored = replace(stored, mount_points=tuple(other_stacks.mount_points(stack).items()))
 
         free_by_node = {item.home_id: plans.free_bytes(space) for item, space in measured}
         dump_bytes = plans.dump_bytes(stored, self.records.document(stack.name).last_good)
@@ -155,10 +201,14 @@ class StackTransferPlanner:
     ) -> tuple[BackupSet, list[str]]:
         """Choose the set that a restore or drill reads. Also returns warnings about sets that a user may prefer."""
         stack = observed.stack
-        last_good = self.records.document(request.stack).last_good
-        listing = await self.listing(observed, repository)
+        if request.source_stack:
+            stack = await self.owner_of_sets(request.source_stack, stack.cluster)
+        last_good = self.records.document(stack.name).last_good
+        listing = await self.listing(observed, repository, stack.name)
         if isinstance(listing, JobFailure):
             raise _listing_error(repository, listing)
+        if request.source_stack:
+            listing = other_stacks.offered_to(listing, request.stack)
         backup = choice.chosen_set(listing, stack.cluster, stack.name, repository, at_s=request.at_s, id=request.set_id)
         is_last_good_here = last_good is not None and last_good.repository == repository
         wants_newest = not (request.set_id or request.at_s)
@@ -185,7 +235,7 @@ class StackTransferPlanner:
         is_rebuild = bool(request.fill)
         if not is_rebuild:
             warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(observed, backup)]
-            if not observed.revision and self.jobs.pause.is_on:
+            if not observed.revision and self.jobs.pause.is_on and not request.source_stack:
                 # A user restores by hand during a rebuild, before any service exists. The rebuild will start the
                 # images that the set has recorded, so the dumps must be loaded with these too.
                 recorded = recorded_images([backup], [*stack.services.values()]).items()
@@ -208,7 +258,8 @@ class StackTransferPlanner:
             refusals.append(paused)
         if refusals:
             raise RefusedError("\n".join(refusals))
-        notes = [*warnings, *plans.restore_notes(stored, stack), *space_notes]
+        sources = other_stacks.source_notes(backup) if request.source_stack else ()
+        notes = [*warnings, *sources, *plans.restore_notes(stored, stack), *space_notes]
         return stored, plans.plan_view(stored, volumes_plan.view, notes)
 
     async def _plan_drill(

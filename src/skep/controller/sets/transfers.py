@@ -12,7 +12,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.sets.plans import Planned, StackTransferPlanner
-from skep.model.backup_sets import BackupSet
+from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure
@@ -84,7 +84,10 @@ class StackTransfers:
     ) -> Planned:
         """Turn a request into a transfer that is ready to be stored, and its plan."""
         self._require_idle(request.stack)
-        repository = repository_for(request, observed.stack.policy, self._planner.jobs.repositories)
+        if request.source_stack:
+            repository = await self._planner.source_repository(request, observed.stack)
+        else:
+            repository = repository_for(request, observed.stack.policy, self._planner.jobs.repositories)
         bare = plans.bare_transfer(request, observed.stack.cluster, repository, self._clock.wall_s())
         return await self._planner.prepare(bare, observed, known_set, is_dry_run=is_dry_run)
 
@@ -276,10 +279,10 @@ class StackTransfers:
         """List the stack's transfers from the store, and its sets from the repositories, newest first.
 
         Without `repository`, this reads those that the stack is known to use, or else all. With `stored`, no job runs,
-        and the only set is the last one that the store knows.
+        and the only set is the last one that the store knows. The stack may have been removed.
         """
         record = await self._current_record(stack)
-        covered = await self._planner.stack(stack)
+        covered = await self._planner.owner_of_sets(stack)
         configured = self._planner.jobs.repositories
         if repository:
             # Called only for its refusal of an unknown name.
@@ -291,10 +294,14 @@ class StackTransfers:
         errors: list[str] = []
         if not stored:
             sets, errors = await self._list_sets(await self._planner.observe(covered), repositories, known=sets)
+        is_removed = await self._planner.document(stack) is None
+        if is_removed and not (sets or errors or record.transfers):
+            raise await self._planner.unknown_stack(stack)
+        notes = (_removed_note(stack),) if is_removed and sets else ()
         views = (records.with_proof(view, record) for view in sorted(sets, key=lambda view: -view.time_s))
         policy = policy_text(covered.policy if covered.policy.to else None, self._clock.wall_s())
         return StackBackupsView(
-            stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors), policy=policy
+            stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors), notes, policy
         )
 
     async def _list_sets(
@@ -323,3 +330,10 @@ class StackTransfers:
                 else:
                     errors.append(f"the set of {time_text(backup.time_s)} in {name} cannot be restored: {backup.fault}")
         return sets, errors
+
+
+def _removed_note(stack: str) -> str:
+    return (
+        f"stack {stack} does not exist, and no retention forgets its sets. To restore one, deploy the stack again, or "
+        f"fill another with `{restore_command('OTHER', stack)}`"
+    )

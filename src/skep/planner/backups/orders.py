@@ -67,8 +67,9 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
     elif step in RESTORES:
-        # With `--as`, the snapshot is of another volume than the one that is written.
-        source = transfer.volume if transfer.as_name and step is TransferStep.RESTORE else volume
+        # With `--as` or `--stack`, the snapshot is of another volume than the one that is written. An UNDO's never is.
+        other = transfer.volume if transfer.as_name else item.source
+        source = other if other and step is TransferStep.RESTORE else volume
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
     elif step in (TransferStep.READ, TransferStep.READ_BACK):

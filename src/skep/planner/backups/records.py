@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from skep.model.backup_sets import restore_command
 from skep.model.durations import duration_text
 from skep.model.engine import Node
 from skep.model.spec import WorkloadSpec
@@ -101,7 +102,7 @@ def _damage_text(stored: StoredTransfer, item: TransferItem) -> str:
     transfer = stored.transfer
     volume = item.volume
     if transfer.stack:
-        repeat = f"skep stack restore {transfer.stack}"
+        repeat = restore_command(transfer.stack, stored.source_stack)
         if stored.set_id:
             repeat += f" --at {stored.set_id} --from {transfer.repository}"
         undo = " && ".join(undo_commands(stored))

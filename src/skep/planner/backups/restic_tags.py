@@ -64,7 +64,7 @@ def seal_tags(backup: BackupSet) -> list[str]:
 def _part_tag(part: Part) -> str:
     dump = {"dumped_by": part.dumped_by, "volume_bytes": part.volume_bytes, "recipe": part.recipe}
     return _HOLDS_TAG + _query(
-        volume=part.volume, snapshot=part.snapshot, node=part.node, bytes=part.size_bytes, **dump
+        volume=part.volume, snapshot=part.snapshot, node=part.node, bytes=part.size_bytes, mount=part.mount, **dump
     )
 
 
@@ -155,6 +155,7 @@ def _part(fields: Mapping[str, str]) -> Part:
         fields.get("dumped_by", ""),
         int(fields.get("volume_bytes", 0)),
         fields.get("recipe", ""),
+        mount=fields.get("mount", ""),
     )
 
 

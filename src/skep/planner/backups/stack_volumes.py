@@ -237,6 +237,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         since_s=now_s,
         stop_s=request.stop_s,
         set_id=request.set_id,
+        source_stack=request.source_stack,
     )
 
 

@@ -8,6 +8,7 @@ transfer*. It leaves the real volumes to one ordinary transfer of `planner/backu
 Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the state machine.
 
 - Planning: `observation.py` is the input, `choice.py` picks the set, and `plans.py` adds parts, nodes and notes.
+  `other_stacks.py` fits a set to another stack than its own.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
   which snapshots are forgotten.

@@ -83,4 +83,4 @@ def _unusable(backup: BackupSet) -> str:
 def _command(backup: BackupSet, *, is_rebuild: bool = False) -> str:
     if is_rebuild:
         return f"`skep install --restore --at {time_text(backup.time_s)}`"
-    return f"`skep stack restore {backup.stack} --at {backup.id[:ID_SHOWN]}`"
+    return f"`{backup.restore_command} --at {backup.id[:ID_SHOWN]}`"

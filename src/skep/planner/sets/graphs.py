@@ -208,7 +208,8 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     if step.kind is StackStep.FETCH:
         item = stored.items_by_volume[volume]
         is_drill = transfer.kind is StackTransferKind.DRILL  # it reads past the cache, which would hide lost data
-        action = restic.Restore(_part_scratch(stored, volume), item.snapshot, volume, read_all=True, labels=labels)
+        source = item.source or volume
+        action = restic.Restore(_part_scratch(stored, volume), item.snapshot, source, read_all=True, labels=labels)
         action = replace(action, is_dump=item.is_dump, no_cache=is_drill)
     elif step.kind is StackStep.SAVE:
         action = restic.Backup(_part_scratch(stored, volume), read_all=True, part_of=name, dump_of=volume)
@@ -235,6 +236,7 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
             f"{transfer.stack}_{part.service}" if part.service else "",
             sizes.get(part.volume, 0),
             part.recipe,
+            mount=dict(stored.mount_points).get(part.volume, ""),
         )
         for part in transfer.parts
     )

@@ -61,6 +61,7 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
         release=request.release,
         due_s=request.due_s,
         created_s=now_s,
+        source_stack=request.source_stack,
     )
     return StoredStackTransfer(transfer, owner, request)
 
@@ -91,6 +92,7 @@ def volumes_request(
         node=request.node,
         stop_s=stack.policy.stop_deadline_s,
         no_save=request.no_save or bool(request.fill),
+        source_stack=request.source_stack,
     )
 
 
@@ -209,6 +211,7 @@ def _item_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:
         is_dump=part.is_dump,
         target_id=node_id,
         target=part.node,
+        source=part.source,
     )
 
 

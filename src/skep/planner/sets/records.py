@@ -64,7 +64,7 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
     has_just_succeeded = before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED
-    if not has_just_succeeded:
+    if not has_just_succeeded or transfer.source_stack:  # another stack's set is no backup of this one
         return document
     if transfer.kind is StackTransferKind.DRILL:
         # The drill of an old set must not replace the proof of a newer one.

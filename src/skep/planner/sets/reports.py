@@ -59,8 +59,9 @@ def event_of(transfer: StackTransfer) -> tuple[str, str]:
 
 def _results(transfer: StackTransfer) -> list[str]:
     outage = f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}"
+    source = f" of stack {transfer.source_stack}" if transfer.source_stack else ""
     return [
-        f"set {transfer.set_id[:ID_SHOWN]} of {time_text(transfer.set_s)} in {transfer.repository}",
+        f"set {transfer.set_id[:ID_SHOWN]}{source} of {time_text(transfer.set_s)} in {transfer.repository}",
         size_text(transfer.size_bytes or 0),
         f"{transfer.proof} in {duration_text(round(transfer.restore_s, 1))}" if transfer.proof else "",
         outage if transfer.outage_s else "",

@@ -25,6 +25,7 @@ from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
 from skep.planner.sets.observation import StackObservation
+from skep.planner.sets.other_stacks import sharing_refusals
 from skep.planner.sets.reports import describe_step
 
 BACKUP = StackTransferKind.BACKUP
@@ -368,6 +369,8 @@ def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts
     assert observed is not None
     if refusal and isinstance(refusal.outcome, JobFailure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
+    if transfer.source_stack and (shared := [*sharing_refusals(transfer.stack, stored.items_by_volume, observed.data)]):
+        return _step_failed(stored, step, "; ".join(shared), facts)
     # The files that one version of a database has made from a dump may not suit another version.
     items = stored.items_by_volume
     loaded = {f"{transfer.stack}_{part.service}" for part in transfer.parts if items[part.volume].scratch}

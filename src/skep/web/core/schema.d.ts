@@ -1171,6 +1171,7 @@ export interface StackRestoreBody {
   setId?: string | null;
   node?: string | null;
   noSave?: boolean;
+  sourceStack?: string | null;
 }
 
 export interface StackServiceView {
@@ -1233,6 +1234,7 @@ export interface StackTransfer {
   failedStep: StackStep | null;
   warning: string;
   undo: Array<string>;
+  sourceStack: string;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
