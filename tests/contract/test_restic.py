@@ -108,6 +108,9 @@ async def a_missing_volume_is_neither_saved_nor_created(bed: Bed) -> None:
     space = await bed.run(Measure(volume), "")
     assert isinstance(space, Space), space
     assert (space.exists, space.is_empty, space.size_bytes, space.free_bytes > 0) == (False, True, 0, True)
+    expected = await bed.jobs.measure(CLUSTER, bed.node, volume, is_expected=True)
+    assert isinstance(expected, Space), expected
+    assert (expected.exists, expected.free_bytes > 0) == (False, True)
     assert bed.rows(volume) is None
 
 

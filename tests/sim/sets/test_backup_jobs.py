@@ -1,9 +1,12 @@
 """The jobs that a small backup costs, and the checks that stay without the others."""
 
+from dataclasses import replace
+
 import pytest
 
 from skep.controller.sets.dump_spaces import FRESH_S
 from skep.model.errors import RefusedError
+from skep.model.sets import StoredStackTransfer
 from tests.sim.sets.application import BACKUP, DATA, DRILL, Application, with_application
 
 pytestmark = pytest.mark.slow
@@ -79,6 +82,21 @@ async def test_a_dump_is_saved_only_after_a_stop(app: Application) -> None:
     [stored] = app.core.sets.records.unfinished()
     assert not stored.has_left("volumes")
     assert (await app.result()).state == "succeeded"
+
+
+@with_application
+async def test_a_stored_backup_whose_steps_follow_each_other_finishes(app: Application) -> None:
+    def as_of_0_4_0(stored: StoredStackTransfer) -> StoredStackTransfer:
+        return replace(stored, steps=tuple(replace(step, after=tuple(range(step.number))) for step in stored.steps))
+
+    await opened(app)
+    backup = await app.start(BACKUP)
+    await app.core.sets.records.change_transfer(backup, as_of_0_4_0)
+    await app.reach("volumes:backup")
+    [stored] = app.core.sets.records.unfinished()
+    assert [step.kind for step in stored.running] == ["volumes"]
+    await app.restart()
+    assert ((await app.result()).state, len(app.sealed()), app.leftovers()) == ("succeeded", 2, [])
 
 
 @with_application

@@ -1,9 +1,11 @@
 """Each fault at each step of a stack's backup, restore and drill. `application.py` watches the data all the time.
 
 A rescue restores after the loss of the database's node, and a rebuild after that of the Swarm. Both load in place.
+A live backup stops nothing, and saves its dump beside the files.
 """
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -30,6 +32,7 @@ pytestmark = pytest.mark.slow
 
 STEPS = {
     "backup": "queued dump volumes :first-backup :init :stop :backup :start save seal clean",
+    "live": ":init save",
     "drill": "queued fetch load verify finish clean",
     "restore": "queued fetch load verify finish volumes :read :stop :save :keep :restore :pin :start clean",
     "rescue": "load :restore",
@@ -46,7 +49,7 @@ class Trial:
 
     def __init__(self, app: Application, case: str, source: Machine, target: Machine, **fields: Any) -> None:
         self.app, self.case, self.source, self.target, self.fields = app, case, source, target, fields
-        self.kind = {"backup": BACKUP, "drill": DRILL}.get(case, RESTORE)
+        self.kind = {"backup": BACKUP, "live": BACKUP, "drill": DRILL}.get(case, RESTORE)
 
     async def reach(self, step: str) -> None:
         if step != "queued":
@@ -73,7 +76,8 @@ class Trial:
         if app.late_row and "skep's state" not in transfer.error:
             assert (app.late_row in app.content(DATA).rows) != is_restored, transfer
         for parts in app.sealed():
-            assert not (parts[DATA].torn or parts[UPLOADS].torn)
+            assert not parts[DATA].torn
+            assert not parts[UPLOADS].torn or self.case == "live"  # its files are written during their copy
             assert set() < set(parts[DATA].rows) <= set(parts[UPLOADS].rows), "rows lack their uploads"
         assert app.sealed() or transfer.state != "succeeded"
         return transfer
@@ -83,13 +87,15 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
     inherited = repository_of_a_lost_swarm() if case == "rebuild" else None
 
     async def main(app: Application) -> None:
+        if case == "live":
+            app.policy["while"] = "running"
         await (app.inherit(inherited) if inherited else app.open())
         await app.let_machines_stay_dead()
         source, target = app.sim.world.group("workers") if inherited else (app.home(UPLOADS), app.home(DATA))
         fields: dict[str, Any] = {"force": True}
         if inherited:
             fields = {"fill": ((DATA, target.host.node_id), (UPLOADS, source.host.node_id))}
-        elif case != "backup":
+        elif case not in ("backup", "live"):
             await app.back_up_and_go_on()
         if case == "rescue":
             app.sim.world.stop(target)
@@ -151,7 +157,7 @@ def test_a_cancelled_transfer_takes_its_way_back(case: str, step: str) -> None:
         else:
             await app.core.sets.cancel("shop", "bob")
         assert (await trial.check_end()).state == ("succeeded" if is_late else "cancelled")
-        assert case != "backup" or len(app.sealed()) == is_late
+        assert trial.kind is not BACKUP or len(app.sealed()) == is_late
 
     run_trial(case, test)
 
@@ -206,8 +212,9 @@ def test_a_former_leaders_late_request_does_no_harm(case: str, step: str) -> Non
     run_trial(case, test)
 
 
-def _files_first(graph: graphs.Graph, begin: int, parts: Any, backup: Any = graphs._backup) -> None:
-    backup(graph, graph.add(StackStep.VOLUMES, [begin]), parts[:1])
+def _files_first(graph: graphs.Graph, begin: int, stored: Any, backup: Any = graphs._backup) -> None:
+    only_dump = replace(stored, volumes=stored.volumes.with_items([stored.items_by_volume[DATA]]))
+    backup(graph, graph.add(StackStep.VOLUMES, [begin]), only_dump)
 
 
 @pytest.mark.parametrize(
