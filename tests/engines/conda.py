@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.engines.cache import cached
@@ -11,20 +12,37 @@ from tests.engines.newer import BUILD_WITHIN_S
 VERSIONS = {"docker-compose": "5.5.1", "gitea": "1.25.5", "rclone": "1.73.3", "traefik": "3.7.1"}
 """Debian's rclone is too old to serve S3."""
 
+POSTGRES = {17: ("postgresql=17.10", "pgvector=0.8.1", "postgis=3.6.0"), 18: ("postgresql=18.6",)}
+"""The packages of each major version."""
+
 
 def program(name: str) -> Path:
     """Fetched at its first use. These are Go programs, which need nothing else of their packages."""
     package = f"{name}={VERSIONS[name]}"
 
     def fetch(folder: Path) -> None:
-        if shutil.which("micromamba") is None:
-            raise EngineMissingError(f"this test gets {package} from conda-forge: put micromamba on the PATH")
-        options = ("--yes", "--no-deps", "--override-channels", "--channel=conda-forge", f"--prefix={folder}/env")
-        command = ["micromamba", "create", *options, package]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
-        if done.returncode:
-            raise EngineMissingError(f"micromamba could not install {package}:\n{done.stderr[-3000:]}")
+        _install(folder / "env", [package], "--no-deps")
         shutil.copy(folder / "env/bin" / name, folder)
         shutil.rmtree(folder / "env")
 
     return cached(name, package, fetch) / name
+
+
+def postgres(major: int, home: str) -> Path:
+    """The folder of a PostgreSQL and its libraries, which expects to be copied to `home`. Fetched at its first use."""
+
+    def fetch(folder: Path) -> None:
+        _install(folder / "env", POSTGRES[major], f"--relocate-prefix={home}")
+
+    return cached(f"postgres{major}", (POSTGRES[major], home), fetch) / "env"
+
+
+def _install(prefix: Path, packages: Sequence[str], *options: str) -> None:
+    names = " ".join(packages)
+    if shutil.which("micromamba") is None:
+        raise EngineMissingError(f"this test gets {names} from conda-forge: put micromamba on the PATH")
+    channel = ("--override-channels", "--channel=conda-forge")
+    command = ["micromamba", "create", "--yes", *channel, f"--prefix={prefix}", *options, *packages]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
+    if done.returncode:
+        raise EngineMissingError(f"micromamba could not install {names}:\n{done.stderr[-3000:]}")

@@ -3,23 +3,43 @@
 from skep.docker.node_image import Entry, example_entries
 from tests.engines import debian
 from tests.engines.host import HostEngine
+from tests.engines.postgres import with_dash
 
 DATA = "/var/lib/mysql"
+HEALTH_LOGIN = f"{DATA}/.my-healthcheck.cnf"
+"""The settings with which the account `healthcheck` logs in. Each new database gives it another password."""
 
-_ENTRYPOINT = f"""#!/bin/sh
+_ENTRYPOINT = rf"""#!/bin/sh
 set -e
+case $1 in -*) set -- mariadbd "$@";; esac
 [ "$1" = mariadbd ] || exec "$@"
+for name in ROOT_PASSWORD DATABASE USER PASSWORD; do
+    for prefix in MYSQL MARIADB; do
+        eval "value=\$${{prefix}}_$name file=\$${{prefix}}_${{name}}_FILE"
+        [ -z "$file" ] || value=$(cat "$file")
+        [ -z "$value" ] || eval "given_$name=\$value"
+    done
+done
 if [ ! -d {DATA}/mysql ]; then
+    : "${{given_ROOT_PASSWORD:?a new database needs a password}}"
     mariadb-install-db --force --skip-test-db --auth-root-authentication-method=normal
-    mariadbd --skip-networking &
+    "$@" --skip-networking &
     until mariadb -e 'SELECT 1' >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
+    probe=$(head -c 12 /dev/urandom | md5sum | cut -c 1-20)
+    printf '[mariadb-client]\nuser=healthcheck\npassword=%s\n' "$probe" >{HEALTH_LOGIN}
     mariadb <<END
-CREATE DATABASE $MARIADB_DATABASE;
 DELETE FROM mysql.global_priv WHERE user = 'root' AND host != 'localhost';
-GRANT ALL ON *.* TO root@'%' IDENTIFIED BY '$(cat "$MARIADB_ROOT_PASSWORD_FILE")' WITH GRANT OPTION;
+DELETE FROM mysql.proxies_priv WHERE host != 'localhost';
+FLUSH PRIVILEGES;
+SET PASSWORD FOR root@localhost = PASSWORD('$given_ROOT_PASSWORD');
+GRANT ALL ON *.* TO root@'%' IDENTIFIED BY '$given_ROOT_PASSWORD' WITH GRANT OPTION;
+GRANT PROXY ON ''@'%' TO root@'%' WITH GRANT OPTION;
+GRANT USAGE ON *.* TO healthcheck@localhost IDENTIFIED BY '$probe', healthcheck@'127.0.0.1' IDENTIFIED BY '$probe';
+${{given_DATABASE:+CREATE DATABASE $given_DATABASE;}}
+${{given_USER:+GRANT ALL ON $given_DATABASE.* TO $given_USER IDENTIFIED BY '$given_PASSWORD';}}
 END
     for script in /docker-entrypoint-initdb.d/*.sql; do
-        [ ! -e "$script" ] || mariadb "$MARIADB_DATABASE" <"$script"
+        [ ! -e "$script" ] || MYSQL_PWD=$given_ROOT_PASSWORD mariadb $given_DATABASE <"$script"
     done
     kill $!; wait
 fi
@@ -52,4 +72,5 @@ def build_like_official(engine: HostEngine, image: str) -> str:
         Entry(DATA[1:], mode=0o777),
         Entry("entrypoint", text=_ENTRYPOINT),
     ]
-    return engine.import_image(image, entries, f"VOLUME {DATA}", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["mariadbd"]')
+    settings = (f"VOLUME {DATA}", "ENV MARIADB_VERSION=1:11.8", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["mariadbd"]')
+    return engine.import_image(image, with_dash(entries), *settings)

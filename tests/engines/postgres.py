@@ -1,8 +1,11 @@
-"""Images with this host's PostgreSQL, for engines that reach no registry."""
+"""Images with this host's PostgreSQL or conda-forge's, for engines that reach no registry."""
 
+import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from skep.docker.node_image import Entry, example_entries, libraries
+from tests.engines import conda
 from tests.engines.host import EngineMissingError, HostEngine
 
 IMAGE = "skep/postgres:1"
@@ -24,27 +27,48 @@ fi
 exec postgres -k /tmp -h 0.0.0.0
 """
 
-_ENTRYPOINT = """#!/bin/sh
+_ENTRYPOINT = r"""#!/bin/sh
 set -e
+case $1 in -*) set -- postgres "$@";; esac
 [ "$1" = postgres ] || exec "$@"
+for name in POSTGRES_USER POSTGRES_PASSWORD POSTGRES_DB; do
+    eval "file=\$${name}_FILE"
+    [ -z "$file" ] || export "$name=$(cat "$file")"
+    unset "${name}_FILE"
+done
+export POSTGRES_USER="${POSTGRES_USER:-postgres}"
+mkdir -p "$PGDATA"
 if [ "$(id -u)" = 0 ]; then
-    chown postgres "$PGDATA"
+    chown -R postgres "$PGDATA"
     chmod 700 "$PGDATA"
     exec /usr/bin/setpriv --reuid=70 --regid=70 --clear-groups "$0" "$@"
 fi
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
-    [ -z "$POSTGRES_PASSWORD_FILE" ] || POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE")
-    echo "${POSTGRES_PASSWORD:?a new database needs a password}" | initdb --pwfile=/dev/stdin
-    echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
-    pg_ctl --wait --options="-c listen_addresses=''" start
-    [ -z "$POSTGRES_DB" ] || psql -d postgres -c "CREATE DATABASE $POSTGRES_DB"
+    if [ "$PGDATA" = "/var/lib/postgresql/$PG_MAJOR/docker" ]; then
+        for old in /var/lib/postgresql /var/lib/postgresql/data /var/lib/postgresql/*/docker; do
+            [ ! -s "$old/PG_VERSION" ] || { echo "Error: $old has the data of another version" >&2; exit 1; }
+        done
+        ! grep -q ' /var/lib/postgresql/data ' /proc/self/mountinfo || { echo 'Error: an unused mount' >&2; exit 1; }
+    fi
+    [ "$POSTGRES_HOST_AUTH_METHOD" = trust ] || : "${POSTGRES_PASSWORD:?a new database needs a password}"
+    printf '%s\n' "${POSTGRES_PASSWORD:-unused}" | initdb --no-sync --username="$POSTGRES_USER" --pwfile=/dev/stdin
+    echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$PGDATA/pg_hba.conf"
+    echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
+    PGPORT=5432 pg_ctl --wait --options="-c listen_addresses=''" start
+    database=${POSTGRES_DB:-$POSTGRES_USER}
+    sql() { PGHOST= psql -v ON_ERROR_STOP=1 -p 5432 -U "$POSTGRES_USER" "$@"; }
+    [ "$database" = postgres ] || sql -d postgres -c "CREATE DATABASE \"$database\""
     for script in /docker-entrypoint-initdb.d/*.sql; do
-        [ ! -e "$script" ] || psql -v ON_ERROR_STOP=1 -d "${POSTGRES_DB:-postgres}" -f "$script"
+        [ ! -e "$script" ] || sql -d "$database" -f "$script"
     done
     pg_ctl --wait stop
 fi
-exec "$@" -h 0.0.0.0
+exec "$@"
 """
+
+_CLIENTS = ("psql", "pg_isready", "pg_dump", "pg_dumpall", "pg_restore", "dropdb")
+_PROGRAMS = ("initdb", "postgres", "pg_ctl", *_CLIENTS)
+_USERS = Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n")
 
 
 def build(engine: HostEngine) -> None:
@@ -54,16 +78,39 @@ def build(engine: HostEngine) -> None:
     engine.import_image(IMAGE, entries, variables, 'ENTRYPOINT ["/start"]', "USER postgres")
 
 
-def build_like_official(engine: HostEngine, image: str) -> str:
-    """As Docker's `postgres`, it has a VOLUME, starts as root, needs a password and runs init scripts."""
-    entries = [*_server_entries(), Entry("run/postgresql", mode=0o1777), Entry("entrypoint", text=_ENTRYPOINT)]
-    variables = f"ENV PATH={search_path()} PGDATA={DATA} TZ=GMT"
-    settings = (f"VOLUME {DATA}", "EXPOSE 5432", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["postgres"]')
+def build_like_official(engine: HostEngine, image: str, major: int = 0) -> str:
+    """As Docker's `postgres`, it has a VOLUME, starts as root, needs a password and runs init scripts.
+
+    `major` is 17 or 18 for that version from conda-forge, and 0 for this host's. 17 has pgvector and PostGIS, and its
+    `sh` is dash, as on Debian. The others have that of busybox, as on Alpine.
+    """
+    volume = data_mount(major)
+    version = major or _home().name
+    data = f"{volume}/{major}/docker" if major >= 18 else volume
+    entries = [
+        *(_conda_entries(major) if major else _server_entries()),
+        Entry(volume[1:], mode=0o1777),
+        Entry("run/postgresql", mode=0o1777),
+        Entry("entrypoint", text=_ENTRYPOINT),
+    ]
+    path = f"/usr/lib/postgresql/{version}/bin:/usr/bin:/bin"
+    variables = f"ENV PATH={path} PG_MAJOR={version} PGDATA={data} TZ=GMT{' LANG=C.utf8' if major else ''}"
+    settings = (f"VOLUME {volume}", "EXPOSE 5432", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["postgres"]')
     engine.import_image(image, entries, variables, *settings)
     container = engine.docker("create", "--stop-signal=SIGINT", image)  # Engine 20.10 imports no STOPSIGNAL
     engine.docker("commit", container, image)
     engine.docker("rm", "--volumes", container)
     return image
+
+
+def data_mount(major: int) -> str:
+    """The path at which the official image of this version expects its volume."""
+    return "/var/lib/postgresql" if major >= 18 else DATA
+
+
+def with_dash(entries: Iterable[Entry]) -> list[Entry]:
+    """The same file system with this host's dash as its `sh`. It must have a C library."""
+    return [*(entry for entry in entries if entry.path != "bin/sh"), Entry("bin/sh", Path("/bin/dash"))]
 
 
 def client_entries() -> list[Entry]:
@@ -84,17 +131,38 @@ def _home() -> Path:
 
 def _server_entries() -> list[Entry]:
     home = _home()
-    clients = ("psql", "pg_isready", "pg_dump", "pg_dumpall", "pg_restore", "dropdb")
-    programs = [home / "bin" / name for name in ("initdb", "postgres", "pg_ctl", *clients)]
+    programs = [home / "bin" / name for name in _PROGRAMS]
     modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so", "hstore.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     return [
         *(entry for entry in example_entries() if entry.path != "etc/passwd"),
         *_with_libraries([*programs, Path("/usr/bin/flock"), Path("/usr/bin/setpriv")]),
         *(Entry(str(path)[1:], path.resolve()) for path in (*modules, *shared)),
-        Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n"),
+        _USERS,
         Entry(DATA[1:], mode=0o777),
     ]
+
+
+def _conda_entries(major: int) -> list[Entry]:
+    home = f"/usr/lib/postgresql/{major}"
+    root = conda.postgres(major, home)
+    modules = ("plpgsql", "dict_snowball", "hstore", "utf8_and_iso8859_1", "vector", "postgis-3")
+    shared = ("*.*", "extension/*", "timezonesets/*", "tsearch_data/*", "proj/proj.*")
+    programs = [root / "bin" / name for name in _PROGRAMS]
+    programs += (path for name in modules for path in root.glob(f"lib/{name}.so"))
+    data = [path for pattern in shared for path in (root / "share").glob(pattern) if not path.is_symlink()]
+    data += (root / "share/zoneinfo" / zone for zone in ("GMT", "UTC"))
+    data += Path("/usr/lib/locale/C.utf8").rglob("LC_*")
+    files = {str(path): path for path in (*programs, *data) if path.is_file()}
+    files |= libraries([*programs, Path("/usr/bin/setpriv")])
+    placed = {os.path.normpath(path).replace(str(root), home): source.resolve() for path, source in files.items()}
+    entries = [
+        *(entry for entry in example_entries() if entry.path != _USERS.path),
+        *(Entry(path[1:], source) for path, source in placed.items()),
+        Entry("usr/bin/setpriv", Path("/usr/bin/setpriv")),
+        _USERS,
+    ]
+    return with_dash(entries) if major == 17 else entries
 
 
 def _with_libraries(programs: list[Path]) -> list[Entry]:

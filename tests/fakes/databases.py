@@ -25,6 +25,8 @@ class FakeDatabases:
     """`calls` has the host's name and the role of each container that has started.
 
     images: by role, that of its last container.
+    commands: by role, the last one.
+    warnings: by role, those of a recipe of `x-skep.database`.
     times_s: by role, how long it works. That of a copy lasts until it is healthy.
     failures: by role, its exit code and its error. Without one, `verify` passes if the copy has a row.
     stop_code: of a copy. Its volume is torn from the load until it stops with 0.
@@ -34,6 +36,8 @@ class FakeDatabases:
         self.restic, self.kernel = restic, restic.kernel
         self.times_s = {"dump": 3.0, "copy": 2.0, "load": 3.0}
         self.failures: dict[str, tuple[int, str]] = {}
+        self.warnings: dict[str, list[str]] = {}
+        self.commands: dict[str, str] = {}
         self.stop_code = 0
         self.calls: list[tuple[str, str]] = []
         self.images: dict[str, str] = {}
@@ -81,7 +85,9 @@ class FakeDatabases:
             if role == "empty":
                 self.restic.put(host, scratch, Content())
             return EMPTY_CODE if role == "check" and not self._content(host, scratch).size_bytes else 0
-        name = dict(entry.partition("=")[::2] for entry in container["Env"])["SKEP_HOST"]
+        variables = dict(entry.partition("=")[::2] for entry in container["Env"])
+        name = variables["SKEP_HOST"]
+        self.commands[role] = variables["SKEP_COMMAND"]
         if (server := _server(host, name)) is None:
             log.append(LogLine(0, True, f"could not translate host name {name}"))
             return 1
@@ -95,7 +101,16 @@ class FakeDatabases:
             yield
         if _server(host, name) != server:
             return 1
-        return int(not content.rows) if role == "verify" else self._write(role, *target, content)
+        code = int(not content.rows) if role == "verify" else self._write(role, *target, content)
+        if not code and "finish_load" in variables["SKEP_COMMAND"]:  # only skep's own recipes have this function
+            log += self._report(role, content)
+        return code
+
+    def _report(self, role: str, content: Content) -> list[LogLine]:
+        """The last lines of a recipe. It finds all rows in one table of the database `shop`."""
+        found = f" 1 1 {len(content.rows)} {b'shop'.hex()}" if role == "load" else ""
+        warnings = [LogLine(0, True, warning) for warning in self.warnings.get(role, ())]
+        return [*warnings, LogLine(0, False, f"report{found}")]
 
     def _write(self, role: str, host: "Host", volume: str, content: Content) -> int:
         if content.size_bytes >= self.restic.free_bytes[host.name]:

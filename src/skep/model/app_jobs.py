@@ -31,6 +31,7 @@ class AppOrder:
     dump: the scratch volume that `dump` writes and `load` reads.
     copy: for `load` and `verify`, the name of the copy. Its network has that name too.
     volumes: for a copy, pairs of a service's volume and the one to mount instead. They are equal for a load in place.
+    recipe: that of the dump which is written or loaded. Empty for the dump of a user's command.
     """
 
     name: str
@@ -44,6 +45,7 @@ class AppOrder:
     dump: str = ""
     copy: str = ""
     volumes: tuple[tuple[str, str], ...] = ()
+    recipe: str = ""
 
 
 def scratch_name(owner: str, suffix: str) -> str:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from skep.model.backup_sets import BackupSet, SetName, SetReason
+from skep.model.databases import Contents
 
 HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
@@ -281,7 +282,13 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """The success of an action that has no result."""
+    """The success of an action that has no snapshot or listing as its result.
+
+    Only skep's own dumps and loads have `warnings`, and a load has the `contents` that it has found.
+    """
+
+    warnings: tuple[str, ...] = ()
+    contents: Contents | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
+from skep.model.databases import Contents
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferState
 
 
@@ -104,6 +105,7 @@ class StackPartView:
 
     `service` is set if the part is that service's dump. `savedSnapshot` has the data that a restore overwrote.
     `recipe`, such as `postgres/1`, is set if the dump is made by `x-skep.database` and not by a user's command.
+    `contents` is what a restore or drill has found in a dump that skep's own commands have loaded.
     """
 
     volume: str
@@ -113,6 +115,7 @@ class StackPartView:
     saved_snapshot: str = ""
     node_id: str = ""
     recipe: str = ""
+    contents: Contents | None = None
 
 
 @dataclass(frozen=True, slots=True)

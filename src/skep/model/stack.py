@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
+from skep.model.databases import Database
 from skep.model.json import JsonObject
 from skep.model.runs import TIMEOUT_S
 
@@ -49,6 +50,7 @@ class ServiceOptions:
     whiles: the volumes that have their own `while` in the stack's set (its backup as a whole), by their full names.
     dump_of: the full name of the volume that the output of `dump` replaces in the set.
     dump, load, verify: shell commands. They are hidden like variables.
+    database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -71,6 +73,17 @@ class ServiceOptions:
     dump: str = field(default="", repr=False)
     load: str = field(default="", repr=False)
     verify: str = field(default="", repr=False)
+    database: Database = ""
+
+    @property
+    def is_dumped(self) -> bool:
+        """Whether a set has a dump in place of the volume `dump_of`."""
+        return bool(self.dump or self.database)
+
+    @property
+    def has_jobs(self) -> bool:
+        """Whether a backup, restore or drill runs anything in the service's image."""
+        return bool(self.commands or self.database)
 
     @property
     def commands(self) -> dict[str, str]:

@@ -65,6 +65,8 @@ def options_document(options: ServiceOptions) -> JsonObject:
 def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = None) -> dict[str, str]:
     """A service's settings for the stack's backups, for plans and histories. `hide` replaces the commands."""
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
+    if options.database:
+        shown["Database"] = options.database
     if options.dump_of:
         shown["DumpOf"] = options.dump_of
     return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}

@@ -66,6 +66,7 @@ _FIELDS = {
     "x-skep.backup.while": ("While",),
     "x-skep.ca_file": ("Ca",),
     "x-skep.connect_to": ("ConnectTo",),
+    "x-skep.database": ("Database",),
     "x-skep.dump": ("Dump",),
     "x-skep.dump_of": ("DumpOf",),
     "x-skep.expect_status": ("ExpectStatus",),

@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.backup_policy import While
+from skep.model.databases import Database
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.runs import TIMEOUT_S
@@ -76,6 +77,7 @@ class OptionsPart(Properties):
     dump: str = ""
     load: str = ""
     verify: str = ""
+    database: Database = ""
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

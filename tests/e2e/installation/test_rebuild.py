@@ -49,7 +49,7 @@ def test_one_command_brings_a_wiped_host_back(laptop: Laptop, tmp_path: Path) ->
     publish_files(laptop, "saved")
     laptop.init()
     laptop.skep("secret", "set", "password", text=restic.PASSWORD)
-    [recipe] = re.findall(r"## PostgreSQL\n\n```yaml\n(.*?\n)secrets:", RECIPES.read_text(), re.DOTALL)
+    [recipe] = re.findall(r"(.*?\n)secrets:", (RECIPES / "PostgreSQL.yaml").read_text(), re.DOTALL)
     laptop.write("stacks/shop/compose.yaml", recipe.replace("postgres:17", POSTGRES) + FILES)
     with restic.rest_server(engine, tmp_path) as storage:
         laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))

@@ -1,4 +1,4 @@
-"""A Swarm of a manager and a worker, the repository `offsite`, and stacks from the recipes in the manual."""
+"""A Swarm of a manager and a worker, the repository `offsite`, and stacks from the recipes of 0.4.0's manual."""
 
 import re
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ from tests.engines import postgres, restic
 
 POSTGRES = "skep/postgres-official:1"
 PASSWORD = "kV9-of-the-database"
-RECIPES = Path(__file__).parents[3] / "docs/dumps.md"
+RECIPES = Path(__file__).parents[2] / "data/recipes-0.4.0"
 
 
 @dataclass
@@ -34,7 +34,7 @@ class Swarm:
 
     def recipe(self, name: str, heading: str = "PostgreSQL", image: str = POSTGRES) -> Stack:
         """A stack that is not deployed yet, without schedules. Its service `db` runs on the worker."""
-        [text] = re.findall(rf"## {heading}\n\n```yaml\n(.*?)```", RECIPES.read_text(), re.DOTALL)
+        text = (RECIPES / f"{heading}.yaml").read_text()
         objects, folder = yaml.safe_load(text) | {"x-skep": {"backup": {"to": "offsite"}}}, self.folder / name
         services = objects.pop("services")
         deploy = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role==worker"]}}

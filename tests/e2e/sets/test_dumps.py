@@ -1,4 +1,4 @@
-"""The manual's recipes back up, prove and restore real databases, and their copies reach nothing."""
+"""A user's own commands back up, prove and restore real databases, and their copies reach nothing."""
 
 import json
 

@@ -21,6 +21,7 @@ from tests.sim.loop import as_test
 BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
 DATA, UPLOADS = "shop_data", "shop_uploads"
 COMMANDS = {"dump_of": "data", "dump": "dump-it", "load": "load-it", "verify": "verify-it"}
+POSTGRES_VARIABLES = {"POSTGRES_PASSWORD": "kV9-of-the-database", "PGDATA": "/data"}
 
 
 class Application(Database):
@@ -45,6 +46,14 @@ class Application(Database):
             "volumes": {"data": {}, "uploads": {}},
         }
         self.sim.world.watch(lambda what, _: self._breach())
+
+    def use_recipe(self, **more: str) -> None:
+        """Give `db` the line `database: postgres` in place of its commands. `more` are further keys of `x-skep`.
+
+        Its variables are as the recipe needs them. If they are set before `open`, a later call restarts nothing.
+        """
+        self.db["environment"] = {**self.db.get("environment", {}), **POSTGRES_VARIABLES}
+        self.db["x-skep"] = {"database": "postgres", **more}
 
     async def open(self) -> None:
         await self.send()

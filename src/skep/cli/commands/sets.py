@@ -14,6 +14,7 @@ from skep.cli.output import emit, flush, moment, plain, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
+from skep.model.databases import Contents, contents_text
 from skep.model.sizes import size_text
 
 
@@ -156,6 +157,7 @@ def _backups_lines(found: View) -> Iterator[str]:
     yield plain(f"Policy: {found['policy'] or 'none'}")
     if proof:
         yield f"Last {proof_verb(proof)}: {moment(proof['endedSeconds'])}, {proof_text(proof)}"
+        yield from _contents_lines(proof)
     else:
         yield "Last proven: never"
     if found["sets"]:
@@ -165,6 +167,14 @@ def _backups_lines(found: View) -> Iterator[str]:
     yield from (plain(f"Note: {note}") for note in found["notes"])
     if found["transfers"]:
         yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
+
+
+def _contents_lines(transfer: View) -> Iterator[str]:
+    """Say what a restore or drill has found in each dump. An older server sends no contents."""
+    for part in transfer["parts"]:
+        if found := part.get("contents"):
+            contents = Contents(found["databases"], found["tables"], found["rows"], tuple(found["names"]))
+            yield plain(f"The dump of {transfer['stack']}_{part['service']} has {contents_text(contents)}.")
 
 
 class _Requests(TransferRequests):
@@ -195,6 +205,7 @@ class _Requests(TransferRequests):
         return f"Stack {stack} has passed the drill of {source}: {proof_text(ended)}."
 
     def next_steps(self, ended: View) -> Iterator[str]:
+        yield from _contents_lines(ended)
         if ended["kind"] == "backup":
             source = ("--at", short_id(ended["setId"]), "--from", ended["repository"])
             yield f"To restore it, run: {self.command('restore', ended, *source)}"

@@ -1,8 +1,9 @@
 """Runs the jobs of a stack transfer that use a service's own image: dumps, copies, loads and verifications.
 
-A stack file gives a database the commands `dump`, `load` and `verify` under `x-skep`. `dump` connects to the live
-service, and writes to a scratch volume. `load` and `verify` connect to a *copy*: a second instance of the service on an
-isolated network. Each of the four is a Swarm service with one task that is never restarted, described by an `AppOrder`.
+A stack file gives a database the commands `dump`, `load` and `verify` under `x-skep`. With `database`, the first two
+are skep's own, of `planner/sets/recipes.py`. `dump` connects to the live service, and writes to a scratch volume.
+`load` and `verify` connect to a *copy*: a second instance of the service on an isolated network. Each of the four is a
+Swarm service with one task that is never restarted, described by an `AppOrder`.
 
 Two of them need a *helper job* of skep's own image. One makes the dump's volume writable for any user. The other checks
 that a loaded copy has left its data in its volume. `planner/sets/app_requests.py` builds all these services, and
@@ -33,7 +34,7 @@ from skep.model.stack import StackOrigin, StackService
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import references, with_ids
 from skep.planner.runs.progress import SUCCESS, is_stopping
-from skep.planner.sets import app_outcomes, app_requests
+from skep.planner.sets import app_outcomes, app_requests, recipes
 from skep.planner.sets.app_requests import ERROR_LINES, Chore, Original
 from skep.planner.stacks.objects import with_deployed_names
 from skep.ports import Clock, Engine
@@ -109,7 +110,7 @@ class AppJobs:
         is_copy = order.role is AppRole.COPY
         if part and part.end:
             is_done = part.end == SUCCESS and not is_copy
-            outcome = Done() if is_done else await self._failure(order, part, part.end)
+            outcome = await (self._success(order, part) if is_done else self._failure(order, part, part.end))
             return JobState(outcome, part.may_run, part.has_started)
         if part and part.has_started and is_copy:
             # Swarm reports the start only once the health check passes. Without a check, the start proves nothing.
@@ -192,16 +193,16 @@ class AppJobs:
             elif isinstance(spec, StackSpec):
                 services = (service for service in spec.contents.services if service.name == order.service)
                 candidates += (with_deployed_names(service, spec.contents) for service in services)
-        declared = next((service for service in candidates if service.options.commands), None)
+        declared = next((service for service in candidates if service.options.has_jobs), None)
         if declared is None:
-            raise RejectedError(f"stack {order.stack} has no service {order.service} with x-skep.load or x-skep.verify")
+            keys = "x-skep.database, x-skep.load or x-skep.verify"
+            raise RejectedError(f"stack {order.stack} has no service {order.service} with {keys}")
         async with self._jobs.manager(order.cluster) as manager:
             live = await service_named(manager, str(declared.body["Name"]))
-        command = declared.options.commands.get(order.role.title(), "")
         body = live.spec if live else declared.body
         if is_stopped(body) or (workload and must_not_run(workload)):
             body = app_requests.at_next_start(body, declared.body)
-        return Original(body, command, declared.options.dump_of)
+        return app_requests.original_of(order, body, declared.options)
 
     async def _service_spec(self, manager: Engine, order: AppOrder, original: Original) -> JsonObject:
         """Build the job's service, with the IDs of its networks, configs and secrets.
@@ -303,6 +304,15 @@ class AppJobs:
             watch.state = progress
             watch.since_s = now_s
         return app_outcomes.stall(order, state, now_s - watch.since_s)
+
+    async def _success(self, order: AppOrder, part: JobPart) -> Done:
+        """The result of a command that has exited with code 0. A recipe leaves its warnings and report in its log."""
+        with suppress(RejectedError):  # the service is no longer declared
+            original = await self._original_service(order)
+            if original.has_report:
+                log = await self._read_log(order, part)
+                return recipes.read_report(log, self._hidden_values(order, original).removed_from)
+        return Done()
 
     async def _failure(self, order: AppOrder, part: JobPart, end: Verdict) -> JobFailure:
         """Describe a job's failure. If its process has exited, add its last error lines, without passwords."""

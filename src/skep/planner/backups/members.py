@@ -114,7 +114,7 @@ def members_of(
     services = services_of(stack, specs)
     own_policies = backup_policies(specs)
     options = {name: spec.stack.options for name, spec in services.items() if spec.stack}
-    dumpers = {option.dump_of: name for name, option in options.items() if option.dump}
+    dumpers = {option.dump_of: name for name, option in options.items() if option.is_dumped}
     default_while = policy.while_ if policy else "stopped"
     whiles = dict(pair for option in options.values() for pair in option.whiles)
     whiles |= dict.fromkeys(dumpers, _RUNNING)  # a dump needs its service running

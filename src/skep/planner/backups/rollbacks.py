@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from skep.model.backup_policy import BackupPolicy
 from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack import ServiceOptions
 from skep.model.volumes import backup_policies, kept_volumes
 from skep.planner.render.stack_service import origin_of
 
@@ -46,8 +47,8 @@ def with_newest_set(
 
     `current` are the stack's present workloads. A volume with its own policy there or in `covered` is no member.
 
-    The commands `dump`, `load` and `verify` are rolled back together with the image that they fit. If a restored
-    service has no `dump`, it keeps the newer commands, because the newer backups could not be loaded without them.
+    `database`, `dump`, `load` and `verify` are rolled back together with the image that they fit. If a restored service
+    has no dump, it keeps the newer settings, because the newer backups could not be loaded without them.
     """
     with_own_policy = {*backup_policies([*covered, *current])}
     members = {volume for spec in covered for volume in kept_volumes(spec)} - with_own_policy
@@ -61,10 +62,10 @@ def with_newest_set(
         options = origin_of(spec).options
         mounted = _volumes([spec])
         if options.dump_of in outside:  # only a volume of the set can have a dump
-            options = replace(options, dump_of="", dump="", load="", verify="")
+            options = _with_dump(options, ServiceOptions())
         newer = newer_options.get(spec.name)
-        if newer and not options.dump and newer.dump_of in (mounted & members) - already_dumped:
-            options = replace(options, dump_of=newer.dump_of, dump=newer.dump, load=newer.load, verify=newer.verify)
+        if newer and not options.is_dumped and newer.dump_of in (mounted & members) - already_dumped:
+            options = _with_dump(options, newer)
         own_whiles = {pair for pair in options.whiles if pair[0] not in members | outside}
         # A policy of its own, or `disposable`, would take a member out of the set.
         options = replace(
@@ -79,6 +80,13 @@ def with_newest_set(
         return replace(spec, mounts=tuple(mounts), stack=replace(origin_of(spec), options=options))
 
     return [with_members(spec) for spec in restored]
+
+
+def _with_dump(options: ServiceOptions, other: ServiceOptions) -> ServiceOptions:
+    """Take over the settings that dump, load and verify a service."""
+    return replace(
+        options, database=other.database, dump_of=other.dump_of, dump=other.dump, load=other.load, verify=other.verify
+    )
 
 
 def kept_policy_notes(target: Sequence[WorkloadSpec], restored: Sequence[WorkloadSpec]) -> tuple[str, ...]:

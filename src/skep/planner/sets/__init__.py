@@ -10,6 +10,7 @@ Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the sta
 - Planning: `observation.py` is the input, `choice.py` picks the set, and `plans.py` adds parts, nodes and notes.
   `other_stacks.py` fits a set to another stack than its own.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
+  `recipes.py` has skep's own commands for `x-skep.database`.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
   which snapshots are forgotten.
 - For users: `reports.py` words steps and events, `problems.py` failures, `policy_checks.py` the effects of a new

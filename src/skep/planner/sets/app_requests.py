@@ -12,13 +12,16 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.app_jobs import AppOrder, AppRole
+from skep.model.databases import Database, port_of
 from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import literal, with_workload
 from skep.model.restic import HELPER_LABEL
+from skep.model.stack import ServiceOptions
 from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 from skep.planner.runs.copies import sealed
+from skep.planner.sets import recipes
 
 FOLDER = "/skep-scratch"
 """Where a command or helper job mounts the volume that it works on."""
@@ -69,7 +72,7 @@ hide() {{
         printf '%s\\n' "$line"
     done
 }}
-exec 3</dev/null 4>/dev/null
+exec 3</dev/null 4>/dev/null 6>&1
 case $role in
 dump)
     until [ -w "$folder" ]; do sleep 0.2 2>/dev/null || sleep 1; done
@@ -102,7 +105,7 @@ size >"$folder/size" || fail 1
 
 Its log has the bytes done on stdout, and the command's last errors on stderr. A dump's size is written beside it, so
 that a load notices a truncated one. After the role and the folder, its arguments are the files of the secrets. skep
-does not know their contents, so they are hidden here.
+does not know their contents, so they are hidden here. A recipe writes its report to descriptor 6, the log's stdout.
 """
 
 _HEALTH_SCRIPT = """
@@ -142,11 +145,15 @@ class Original:
 
     command: the one of its `x-skep` that the job runs. A copy has none.
     dump_of: the full name of the volume that its dump replaces, if any.
+    database: its `x-skep.database`, if any.
+    has_report: the command is one of `recipes.py`, and ends with a report.
     """
 
     spec: JsonObject = field(repr=False)
     command: str = field(repr=False)
     dump_of: str
+    database: Database = ""
+    has_report: bool = False
 
     @property
     def name(self) -> str:
@@ -162,9 +169,18 @@ class Original:
 
     @property
     def health_test(self) -> Sequence[Json]:
-        """The words of its health check. Empty if it relies on that of its image."""
+        """The words of the health check of its copy. Empty if it relies on that of its image."""
+        if self.database:
+            return recipes.health_test(self.database)
         kind, *words = list_at(self.container, "Healthcheck", "Test") or ["NONE"]
         return {"CMD": words, "CMD-SHELL": ["sh", "-c", *words]}.get(str(kind), [])
+
+
+def original_of(order: AppOrder, spec: JsonObject, options: ServiceOptions) -> Original:
+    """The service with this spec and these `x-skep` settings, with the command for the order's role."""
+    command = recipes.command_of(order.role, options, order.recipe)
+    has_report = recipes.is_own(order.role, options, order.recipe)
+    return Original(spec, command, options.dump_of, options.database, has_report)
 
 
 def at_next_start(live: JsonObject, declared: JsonObject) -> JsonObject:
@@ -259,7 +275,7 @@ def _command_fields(order: AppOrder, original: Original, labels: Mapping[str, st
     """The container fields of a `dump`, `load` or `verify`. It mounts none of the original's data."""
     is_dump = order.role is AppRole.DUMP
     own = {"SKEP_HOST": original.name if is_dump else order.copy, "SKEP_COMMAND": literal(original.command)}
-    variables = [entry for entry in list_at(original.container, "Env") if str(entry).partition("=")[0] not in own]
+
     files = (str(value_at(secret, "File", "Name")) for secret in list_at(original.container, "Secrets"))
     mounts = [mount for mount in original.mounts if mount.get("Type") == "tmpfs"]
     if order.role is not AppRole.VERIFY:
@@ -267,10 +283,19 @@ def _command_fields(order: AppOrder, original: Original, labels: Mapping[str, st
     return {
         "Command": ["sh", "-c", COMMAND_SCRIPT, "skep"],
         "Args": [order.role.value, FOLDER, *(posixpath.join("/run/secrets", file) for file in files)],
-        "Env": [*variables, *map("=".join, own.items())],
+        "Env": _variables(original, own),
         "Mounts": mounts,
         "Healthcheck": {"Test": ["NONE"]},
     }
+
+
+def _variables(original: Original, own: Mapping[str, str]) -> list[Json]:
+    """The original's variables with skep's `own`. A recipe also gets the port that the server's command names."""
+    words = [str(word) for key in ("Command", "Args") for word in list_at(original.container, key)]
+    if (original.database or original.has_report) and (port := port_of(words)):
+        own = {**own, "SKEP_PORT": port}
+    variables = [entry for entry in list_at(original.container, "Env") if str(entry).partition("=")[0] not in own]
+    return [*variables, *map("=".join, own.items())]
 
 
 def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
@@ -292,7 +317,8 @@ def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str])
         wrapper = ["sh", "-c", _HEALTH_SCRIPT, "skep"] if original.dump_of else []
         check |= {"Test": ["CMD", *wrapper, *original.health_test], "Interval": NANOSECONDS, "StartPeriod": 0}
     grace = max(GRACE_S * NANOSECONDS, number_at(original.container, "StopGracePeriod")) if original.dump_of else None
-    return {"Mounts": mounts, "Healthcheck": check, **if_set(StopGracePeriod=grace)}
+    variables = _variables(original, {})
+    return {"Mounts": mounts, "Healthcheck": check, **if_set(StopGracePeriod=grace, Env=variables)}
 
 
 def _is_harmless(mount: JsonObject) -> bool:

@@ -188,6 +188,7 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
         dump=_part_scratch(stored, step.volume) if step.kind in (StackStep.DUMP, StackStep.LOAD) else "",
         copy=job_name(stored, copy) if copy != step else "",
         volumes=tuple((volume, _mounted_by_copy(stored, volume)) for volume in step.mounts),
+        recipe=next((part.recipe for part in transfer.parts if part.volume == step.volume), ""),
     )
 
 

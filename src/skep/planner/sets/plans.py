@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet, Part, new_set_id
+from skep.model.databases import RECIPES, Database
 from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
@@ -35,6 +36,7 @@ from skep.planner.sets.app_requests import next_image
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
 from skep.planner.sets.observation import StackObservation
+from skep.planner.sets.recipes import load_refusal
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
 from skep.planner.volumes.pins import linked, unmet_constraints
@@ -102,6 +104,7 @@ def with_parts_and_steps(
     """Complete a transfer from items that have their nodes. `backup` is the set that a restore or drill reads."""
     loaders = _loaders(stack)
     sizes = {part.volume: part.size_bytes for part in backup.parts} if backup else {}
+    recipes = {part.volume: part.recipe for part in backup.parts} if backup else _recipes(stack)
     parts = tuple(
         StackPartView(
             item.volume,
@@ -109,6 +112,7 @@ def with_parts_and_steps(
             loaders.get(item.volume, "") if item.is_dump else "",
             sizes.get(item.volume),
             node_id=item.target_id or item.home_id,
+            recipe=recipes.get(item.volume, "") if item.is_dump else "",
         )
         for item in items
     )
@@ -128,6 +132,16 @@ def with_parts_and_steps(
 def _loaders(stack: CoveredStack) -> dict[str, str]:
     """For each member, the short name of the service that dumps and loads it, or "" if its files are saved."""
     return {member.volume: member.dumped_by for member in stack.members}
+
+
+def _databases(stack: CoveredStack) -> dict[str, Database]:
+    """For each dumped member, the `x-skep.database` of its service."""
+    return {volume: options_of(stack.services[name]).database for volume, name in _loaders(stack).items() if name}
+
+
+def _recipes(stack: CoveredStack) -> dict[str, str]:
+    """For each member that `x-skep.database` dumps, the recipe of its next dump."""
+    return {volume: RECIPES[database] for volume, database in _databases(stack).items() if database}
 
 
 # --- Backups
@@ -166,12 +180,15 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
 
 
 def dump_bytes(stored: StoredStackTransfer, last_good: StackTransfer | None) -> dict[str, int]:
-    """By volume, the expected size of each dump: that of the last one, or else that of its volume."""
+    """By volume, the expected size of each dump: that of the last one, or else that of its volume.
+
+    A dump of another recipe does not count. Plain SQL can be ten times as large as a compressed archive.
+    """
     last_parts = last_good.parts if last_good else ()
-    last_sizes = {part.volume: part.size_bytes for part in last_parts if part.service}
-    dumps = (part.volume for part in stored.transfer.parts if part.service)
+    last_sizes = {(part.volume, part.recipe): part.size_bytes for part in last_parts if part.service}
+    dumps = ((part.volume, part.recipe) for part in stored.transfer.parts if part.service)
     volume_sizes = dict(stored.volume_bytes)
-    return {volume: last_sizes.get(volume) or volume_sizes.get(volume, 0) for volume in dumps}
+    return {volume: last_sizes.get((volume, recipe)) or volume_sizes.get(volume, 0) for volume, recipe in dumps}
 
 
 # --- Restores and drills
@@ -191,14 +208,23 @@ def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup:
     refusals = [f"{name} has no volume {volume}" for volume in sorted(fill.keys() - {part.volume for part in parts})]
     refusals += (
         f"{name} has a dump in place of volume {part.volume}, and no service has a `load` for it. Deploy the stack "
-        f"with the `x-skep` commands of {part.dumped_by} first"
+        f"with the `x-skep` {'database' if part.recipe else 'commands'} of {part.dumped_by} first"
         for part in parts
         if part.is_dump and part.volume in wanted and not loaders.get(part.volume)
     )
+    refusals += _recipe_refusals(name, parts, stack)
     if refusals or not parts:
         volumes = listing([part.volume for part in backup.parts])
         raise RefusedError("\n".join(refusals) or f"stack {stack.name} has none of the volumes of {name}: {volumes}")
     return [_item_of(part, backup, fill.get(part.volume, "")) for part in parts]
+
+
+def _recipe_refusals(name: str, parts: Sequence[Part], stack: CoveredStack) -> Iterator[str]:
+    """Name the dumps of the set `name` whose recipes do not suit this skep, or the services that would load them."""
+    databases = _databases(stack)
+    for part in (part for part in parts if part.volume in databases):
+        if refusal := load_refusal(part.recipe, databases[part.volume]):
+            yield f"the dump of {part.dumped_by} in {name} {refusal}"
 
 
 def _item_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:

@@ -3,11 +3,13 @@
 The policy backs the stack up in *sets*. Its *members* are the volumes that a set holds; other data stays *outside*.
 """
 
+import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import WITHOUT_STOP, StackPolicy
+from skep.model.databases import is_within, login_fault, login_variables
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
@@ -32,7 +34,7 @@ def set_faults(
     policy = contents.backup
     services = services_of(stack, cluster.specs)
     if policy is None:
-        paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.commands)
+        paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.has_jobs)
         yield from (Fault("needs a backup policy of the stack", path) for path in paths)
         return
     if policy.to not in repositories:
@@ -50,9 +52,30 @@ def set_faults(
         yield Fault(
             f"the volume is outside the stack's set: {outsider.reason.text}", f"volumes.{outsider.source}.{_PATH}"
         )
-    for service in (service for service in contents.services if service.options.commands or service.options.dump_of):
-        for key, message in _command_faults(services[service.name], services, data):
-            yield Fault(message, f"services.{service.name}.x-skep.{key}")
+    for service in (service for service in contents.services if service.options.has_jobs or service.options.dump_of):
+        spec = services[service.name]
+        for key, message in _command_faults(spec, services, data):
+            yield Fault(message, f"services.{service.name}.x-skep.{'database' if service.options.database else key}")
+        yield from (Fault(message, f"services.{service.name}.x-skep.database") for message in _database_faults(spec))
+
+
+def _database_faults(spec: WorkloadSpec) -> Iterator[str]:
+    """The reasons why the recipe of a service's `database` could not log in."""
+    options = origin_of(spec).options
+    if not options.database:
+        return
+    if options.dump or options.load:
+        yield "replaces `dump` and `load`; remove them"
+    variables = dict(spec.env)
+    if fault := login_fault(options.database, variables):
+        yield fault
+    files = [posixpath.join("/run/secrets", secret.target or secret.source) for secret in spec.secrets]
+    files += (posixpath.join("/", config.target or config.source) for config in spec.configs)
+    unshared = ["/run/secrets", *(mount.target for mount in spec.mounts)]  # any other file may be in the image
+    for name in login_variables(options.database):
+        path = posixpath.normpath(variables.get(f"{name}_FILE", ""))
+        if path not in files and any(is_within(path, folder) for folder in unshared):
+            yield f"{name}_FILE must name a secret or config of the service, because the dump gets none of its mounts"
 
 
 def _command_faults(
@@ -62,14 +85,14 @@ def _command_faults(
     options = origin_of(spec).options
     mounted = {mount.source for mount in spec.mounts}
     volume = options.dump_of
-    key = "dump" if options.dump else "verify"
+    key = "dump" if options.is_dumped else "verify"
     if spec.restart.once or spec.schedule:
         yield key, "needs a service that keeps running, but this one is a job"
-    if not (volume or options.dump or options.load):
+    if not (volume or options.is_dumped or options.load):
         if not any(member.volume in mounted and not member.dumped_by for member in data.members):
             yield key, "has nothing to verify: the service has no dump, and mounts no files of the stack's set"
         return
-    if not (volume in mounted and options.dump and options.load):
+    if not (volume in mounted and (options.database or (options.dump and options.load))):
         yield "dump", "needs `load`, and a volume of the service in `dump_of`"
     elif outsider := next((outsider for outsider in data.outside if outsider.source == volume), None):
         yield "dump_of", f"volume {volume} is outside the stack's set: {outsider.reason.text}"
@@ -114,7 +137,8 @@ def policy_effects(
     dependants = {dependant.name for dependant in dependants_of(stops, graph_of([StackSpec(stack, contents)]))}
     stops |= {spec.name for spec in specs if spec.name in dependants and not (spec.restart.once or spec.schedule)}
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
-    unchecked = tuple(spec.name for spec in commanded if not (spec.health_check and spec.health_check.test))
+    waited_for = (spec for spec in commanded if not origin_of(spec).options.database)  # a recipe has its own check
+    unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
     return PolicyEffects(contents.backup, data, tuple(sorted(stops)), unchecked)
 
 

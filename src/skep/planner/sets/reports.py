@@ -1,5 +1,6 @@
 """The words for a stack transfer: the sentences of its steps, and its events."""
 
+from skep.model.databases import contents_text
 from skep.model.durations import duration_text, time_text
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.sizes import size_text
@@ -64,5 +65,10 @@ def _results(transfer: StackTransfer) -> list[str]:
         f"set {transfer.set_id[:ID_SHOWN]}{source} of {time_text(transfer.set_s)} in {transfer.repository}",
         size_text(transfer.size_bytes or 0),
         f"{transfer.proof} in {duration_text(round(transfer.restore_s, 1))}" if transfer.proof else "",
+        *(
+            f"the dump of {transfer.stack}_{part.service} has {contents_text(part.contents)}"
+            for part in transfer.parts
+            if part.contents
+        ),
         outage if transfer.outage_s else "",
     ]

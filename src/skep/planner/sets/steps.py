@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.durations import duration_text
-from skep.model.restic import Cause, JobFailure, JobState, Outcome, Snapshot
+from skep.model.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
 from skep.model.sets import Proof, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import steps as volume_steps
@@ -469,9 +469,22 @@ def _after_success(
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
         item = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
         stored = _with_item(stored, item)
+    if isinstance(outcome, Done):
+        stored = _with_report(stored, step, outcome)
     if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
         stored = _warned(stored, "the stack got other images during the backup, so its files may be from after that")
     return _done(stored, step)
+
+
+def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) -> StoredStackTransfer:
+    """Note the warnings of a recipe's dump or load, and the contents that a load has found."""
+    for warning in report.warnings:
+        stored = _warned(stored, f"the {step.kind} of {stored.transfer.stack}_{step.service}: {warning}")
+    if report.contents is None:
+        return stored
+    parts = stored.transfer.parts
+    counted = (replace(part, contents=report.contents) if part.volume == step.volume else part for part in parts)
+    return _with(stored, parts=tuple(counted))
 
 
 def _after_failure(

@@ -1,13 +1,16 @@
-"""Reads the commands that dump, load and verify a service's data."""
+"""Reads `database`, and the commands that dump, load and verify a service's data."""
 
+import posixpath
 import re
 from dataclasses import replace
 
+from skep.model.databases import RECIPES, data_folder
+from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
 from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.report import Place, Report
-from skep.specs.compose.shapes import EXTENSION, Context, Section, text
+from skep.specs.compose.shapes import EXTENSION, Context, Section, choice, text
 from skep.specs.compose.yaml_tree import Node
 
 _TOGETHER = ("dump_of", "dump", "load")
@@ -32,7 +35,8 @@ def _nonblank(node: Node, place: Place, context: Context) -> str:
     return written
 
 
-KEYS = dict.fromkeys((*_TOGETHER, "verify"), _nonblank)
+_COMMAND_KEYS = dict.fromkeys((*_TOGETHER, "verify"), _nonblank)
+KEYS = {"database": choice(*RECIPES), **_COMMAND_KEYS}
 
 
 def with_commands(options: ServiceOptions, service: Section, mounted: set[str], namespace: Namespace) -> ServiceOptions:
@@ -53,12 +57,32 @@ def with_commands(options: ServiceOptions, service: Section, mounted: set[str], 
     return replace(options, dump_of=_dumped_volume(own, mounted, namespace), **commands)
 
 
+def with_database(options: ServiceOptions, service: Section, body: JsonObject, namespace: Namespace) -> ServiceOptions:
+    """Add the service's `database`, and the volume in which the official image of that server keeps its data."""
+    own = service.section(EXTENSION)
+    if not (database := own.get("database")):
+        return options
+    container = object_at(body, "TaskTemplate", "ContainerSpec")
+    variables = dict(str(entry).partition("=")[::2] for entry in list_at(container, "Env"))
+    words = [str(word) for key in ("Command", "Args") for word in list_at(container, key)]
+    mounts = {posixpath.normpath(str(one.get("Target"))): one for one in map(object_at, list_at(container, "Mounts"))}
+    folder = data_folder(database, str(container.get("Image", "")), variables, words, mounts)
+    mount = mounts.get(folder.holder(mounts), {})
+    if mount.get("Type") != "volume" or not mount.get("Source"):
+        advice = f"Mount one at {folder.mount_point}. If the server already has data, that would hide it: dump it first"
+        namespace.report.error(own.at("database"), f"the data in {folder.path} is in no named volume. {advice}")
+        return options
+    return replace(options, database=database, dump_of=str(mount["Source"]))
+
+
 def _check_commands(own: Section, report: Report) -> None:
     missing = [f"`{key}`" for key in _TOGETHER if key not in own.places]
     first = next((key for key in ("dump", "load", "dump_of") if key in own.places), None)
-    if missing and first:
+    if first and "database" in own.places:
+        report.error(own.at(first), "cannot stand beside `database`, which replaces `dump_of`, `dump` and `load`")
+    elif missing and first:
         report.error(own.at(first), f"needs {' and '.join(missing)}")
-    for key in own.keys() & KEYS.keys():
+    for key in own.keys() & _COMMAND_KEYS.keys():
         if _HOST_VARIABLE.search(own.at(key).template.replace("$$", "")):
             report.error(own.at(key), "write $$SKEP_HOST; with one $, it is replaced when the file is read")
     for key in ("dump", "load"):

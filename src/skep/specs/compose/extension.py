@@ -2,6 +2,7 @@
 
 from typing import get_args
 
+from skep.model.json import JsonObject
 from skep.model.stack import LeftField, Overlap, ServiceOptions
 from skep.specs.compose import backups, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
@@ -35,8 +36,8 @@ ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean), "backup":
 ON_DATA = {EXTENSION: record({"encrypted": scalar(scalars.boolean)})}
 
 
-def service_options(service: Section, namespace: Namespace, files: Files) -> ServiceOptions:
-    """The settings of a service, and of the volumes that it mounts."""
+def service_options(service: Section, body: JsonObject, namespace: Namespace, files: Files) -> ServiceOptions:
+    """The settings of a service, and of the volumes that it mounts. `body` is its service spec."""
     own = service.section(EXTENSION)
     volumes = namespace.project.section("volumes")
     mounted = {one.get("source", "") for one in service.get("volumes", ()) if one["type"] in ("volume", "")}
@@ -49,5 +50,6 @@ def service_options(service: Section, namespace: Namespace, files: Files) -> Ser
         whiles=backups.whiles(mounted, namespace),
     )
     options = dumps.with_commands(options, service, mounted, namespace)
+    options = dumps.with_database(options, service, body, namespace)
     options = schedules.with_schedule(options, service, namespace.report)
     return urls.with_url(options, service, files, namespace.report)

@@ -82,7 +82,7 @@ def stack_service(
     # `restart: no` becomes a field for plain Engines only if the body has no restart policy.
     unconsumed = service if restart_policy is None else service.without("restart")
     extras = engine_only(unconsumed, gpus, report)
-    return StackService(name, body, depends_on, extras, service_options(service, namespace, files))
+    return StackService(name, body, depends_on, extras, service_options(service, body, namespace, files))
 
 
 def _container_spec(service: Section, namespace: Namespace) -> JsonObject:

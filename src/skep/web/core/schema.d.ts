@@ -132,6 +132,13 @@ export interface ConfirmBody {
   mark: string;
 }
 
+export interface Contents {
+  databases: number;
+  tables: number;
+  rows: number;
+  names: Array<string>;
+}
+
 export interface DeleteBody {
   files: Array<FileBody>;
   cascade?: boolean;
@@ -1129,6 +1136,7 @@ export interface StackPartView {
   savedSnapshot: string;
   nodeId: string;
   recipe: string;
+  contents: Contents | null;
 }
 
 export interface StackPlanBody {

@@ -1,0 +1,117 @@
+"""The scripts of `database: mariadb`. `recipes.py` runs them, and has the functions that they share with others.
+
+The dump has the accounts as statements, and then all databases but those of the system. It never has the schema
+`mysql`: after the next restart, that would give root its old password, and lock out the image's health check.
+"""
+
+CONNECT = r"""
+MYSQL_PWD=$(skep_setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD) || exit
+export MYSQL_PWD MYSQL_HOST="$SKEP_HOST"
+[ -z "${SKEP_PORT-}" ] || export MYSQL_TCP_PORT="$SKEP_PORT"
+skep_client() {
+    skep_program=$1; shift
+    command "$skep_program" --no-defaults -h "$SKEP_HOST" --protocol=tcp -u root --skip-ssl-verify-server-cert \
+        --default-character-set=utf8mb4 "$@"
+}
+mariadb() { skep_client mariadb "$@"; }
+"""
+"""No variable names the user, so `mariadb` becomes a function. The server's certificate is one that it made itself."""
+
+IS_READY = "skep_client mariadb-admin ping >/dev/null 2>&1"
+"""It also succeeds if the server refuses the login."""
+
+_DATABASES = """information_schema.schemata where schema_name not like '#mysql50#%'
+    and binary schema_name not in ('mysql', 'information_schema', 'performance_schema', 'sys')"""
+"""The users' databases. The server lists a folder such as `lost+found` with the prefix `#mysql50#`."""
+
+_TABLES = f"""information_schema.tables where table_type in ('BASE TABLE', 'SYSTEM VERSIONED')
+    and binary table_schema in (select binary schema_name from {_DATABASES})"""
+
+_OWN = "user in ('root', 'healthcheck', 'mariadb.sys')"
+"""The accounts that keep the passwords which the copy has given them."""
+
+FUNCTIONS = rf"""
+sql() {{ mariadb -N --raw --init-command="set sql_mode = '', max_statement_time = 0" "$@"; }}
+quoted() {{ printf %s "concat('\`', replace($1, '\`', '\`\`'), '\`')"; }}
+run_each() {{ statements=$(sql -e "$1") && printf '%s\n' "$statements" | sql; }}
+list_contents() {{
+    sql -e "select concat('database ', hex(schema_name)) from {_DATABASES} order by schema_name" &&
+        run_each "select concat('select concat(''table '', count(*)) from ', $(quoted table_schema), '.',
+            $(quoted table_name), ';') from {_TABLES}"
+}}
+errors_in() {{ printf '%s\n' "$1" | grep -a '^ERROR'; }}
+load_rest() {{
+    sql -e 'set global max_allowed_packet = 1073741824' || exit
+    sql -e 'set global event_scheduler = off' 2>/dev/null
+    said=$(mariadb --comments --max-allowed-packet=1G 2>&1 >/dev/null) || die "$(errors_in "$said" || echo "$said")"
+    summarize mariadb "$said"
+}}
+"""
+"""The client repeats a statement that fails, with its rows or passwords, so only the lines of errors are shown."""
+
+_END_OF_ACCOUNTS = "-- skep: end of accounts"
+
+DUMP = rf"""
+databases=$(sql -e "select schema_name from {_DATABASES} order by 1") ||
+    die "the dump logs in as root@'%' with the service's MARIADB_ROOT_PASSWORD, which must be that of the database"
+names() {{ sql -e "select coalesce(group_concat(name separator ', '), '') from ($1) found"; }}
+tables="select concat(table_schema, '.', table_name) name from {_TABLES}"
+unsafe=$(names "$tables
+        and engine not in (select engine from information_schema.engines where transactions = 'YES')") &&
+    versioned=$(names "$tables and table_type = 'SYSTEM VERSIONED'") &&
+    added=$(names 'select name from mysql.plugin union select name from mysql.func
+        union select server_name from mysql.servers') || exit
+set --
+while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
+$databases
+END
+dump() {{
+    skep_client mariadb-dump --system=users --insert-ignore && printf '\n%s\n' '{_END_OF_ACCOUNTS}' || return
+    [ $# = 0 ] || skep_client mariadb-dump --single-transaction --routines --events --hex-blob \
+        --max-allowed-packet=1G --databases -- "$@"
+}}
+run mariadb-dump dump "$@"
+ends_with /dev/fd/7 '-- Dump completed' || die mariadb-dump has not finished its dump
+warn_of 'tables without transactions may not match the others, so change them to InnoDB' "$unsafe"
+warn_of 'the history of system-versioned tables is not saved' "$versioned"
+warn_of 'plugins, loadable functions and servers that SQL has added are not saved' "$added"
+finish_dump
+"""
+
+LOAD = rf"""
+require_whole
+read_accounts() {{
+    while IFS= read -r line && [ "$line" != '{_END_OF_ACCOUNTS}' ]; do
+        case $line in 'GRANT PROXY ON '*' TO `root`@'*) ;; *) printf '%s\n' "$line";; esac
+    done
+}}
+accounts=$(read_accounts)
+run_each "select concat('drop database ', $(quoted schema_name), ';') from {_DATABASES}" &&
+    run_each "select if(is_role = 'Y', concat('drop role ', $(quoted user), ';'),
+        concat('drop user ', $(quoted user), '@', $(quoted host), ';'))
+        from mysql.user where not {_OWN} and user <> 'PUBLIC'" || exit
+load_rest
+said=$(printf '%s\n' "create temporary table mysql.own select * from mysql.global_priv where {_OWN};" "$accounts" \
+    "replace into mysql.global_priv select * from mysql.own; flush privileges; select 'accounts loaded';" |
+    sql --force 2>&1)
+stale='^ERROR (1054|1146|1305) '
+errors_in "$said" | grep -Ev "$stale" >&2 && exit 1
+printf '%s\n' "$said" | grep -aqx 'accounts loaded' || die the accounts could not be loaded
+summarize 'the load of grants on dropped objects' "$(errors_in "$said")"
+finish_load
+"""
+"""The accounts come last, because a grant needs its table.
+
+MariaDB keeps the grants on a dropped column, table or routine, and then refuses to load them. They are left out.
+"""
+
+LOAD_FOREIGN = r"""
+databases=$(grep -a '^-- Current Database: `' /dev/stdin | cut -d ' ' -f 4-)
+[ -n "$databases" ] || refuse_foreign 'is not of mariadb-dump --databases'
+printf '%s\n' "$databases" | grep -qx '`mysql`' && refuse_foreign 'has the schema mysql'
+ends_with /dev/stdin '-- Dump completed' || die the dump is truncated
+printf '%s\n' "$databases" | sed 's/.*/drop database if exists &;/' | sql || exit
+load_rest
+finish_load
+"""
+"""Such a dump has no accounts, so the copy keeps those of its variables and init scripts."""

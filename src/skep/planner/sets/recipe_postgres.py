@@ -1,0 +1,117 @@
+"""The scripts of `database: postgres`. `recipes.py` runs them, and has the functions that they share with others.
+
+The dump is the SQL of `pg_dumpall`, without `--clean`: that fails after a change of password, and with the template
+database of PostGIS. The load empties the copy itself. The superuser keeps the password that the service has now.
+"""
+
+CONNECT = r"""
+PGUSER=$(skep_setting POSTGRES_USER) && PGPASSWORD=$(skep_setting POSTGRES_PASSWORD) || exit
+PGDATABASE=$(skep_setting POSTGRES_DB) || PGDATABASE=
+: "${PGUSER:=postgres}" "${PGDATABASE:=$PGUSER}"
+export PGHOST="$SKEP_HOST" PGUSER PGPASSWORD PGDATABASE
+[ -z "${SKEP_PORT-}" ] || export PGPORT="$SKEP_PORT"
+unset PGHOSTADDR PGSERVICE
+"""
+
+IS_READY = "pg_isready -q -d template1"
+
+FUNCTIONS = r"""
+unset PGCLIENTENCODING
+export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off'
+sql() { PGCLIENTENCODING=UTF8 PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog" psql -XwqAt -v ON_ERROR_STOP=1 "$@"; }
+list_contents() {
+    names=$(sql -d template1 -c "select encode(convert_to(datname, 'UTF8'), 'hex'), datname from pg_database
+        where datallowconn order by datname") || return
+    printf '%s\n' "$names" | while IFS= read -r line; do
+        counts=$(printf '%s\n' "select format('select ''table '' || count(*) from only %s', oid::regclass)
+            from pg_class where relkind = 'r' and oid >= 16384 and relpersistence <> 't' and oid not in
+            (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e') \\gexec" |
+            { export PGDATABASE="${line#*|}"; sql; }) || exit
+        case ${line#*|}/$counts in postgres/|template*/) continue;; esac
+        printf 'database %s\n%s\n' "${line%%|*}" "$counts"
+    done
+}
+"""
+"""`list_contents` leaves out `postgres` and the templates if they have no table."""
+
+_PROPERTIES = """
+with own as (select * from pg_database where datname in ('postgres', 'template1'))
+select statement from (
+    select 1, format('ALTER DATABASE %I OWNER TO %I;', datname, pg_get_userbyid(datdba)) from own
+    union all select 2, format('REVOKE ALL ON DATABASE %I FROM PUBLIC;', datname) from own where datacl is not null
+    union all select 3, format('GRANT %s ON DATABASE %I TO %s%s;', privilege_type, datname,
+        case grantee when 0 then 'PUBLIC' else quote_ident(pg_get_userbyid(grantee)) end,
+        case when is_grantable then ' WITH GRANT OPTION' end) from own, aclexplode(datacl)
+    union all select 4, format('ALTER DATABASE %I CONNECTION LIMIT %s;', datname, datconnlimit) from own
+    union all select 5, format('COMMENT ON DATABASE %I IS %L;', datname, shobj_description(oid, 'pg_database')) from own
+    union all select 6, format('ALTER %s DATABASE %I SET %I TO %s;',
+        case when setrole <> 0 then format('ROLE %I IN', pg_get_userbyid(setrole)) end, datname, name,
+        case when name !~ '^(search_path|temp_tablespaces|.*_preload_libraries)$' then quote_literal(value)
+            when value in ('', repeat(chr(34), 2)) then quote_literal('') else value end)
+        from own join pg_db_role_setting on setdatabase = own.oid, unnest(setconfig) setting,
+        split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
+) statements (place, statement) order by place
+"""
+"""Writes the owner, grants and settings of `postgres` and `template1`, which `pg_dumpall` has only with `--clean`."""
+
+DUMP = rf"""
+export PGDATABASE=postgres
+sql -c '' 2>/dev/null || PGDATABASE=template1
+is_super=$(sql -c 'show is_superuser') ||
+    die "the dump logs in with the service's POSTGRES_USER and POSTGRES_PASSWORD, which must be those of the database"
+[ "$is_super" = on ] || die "the dump needs a superuser, and the role in POSTGRES_USER is none"
+names() {{ sql -c "select string_agg(distinct name::text, ', ') from ($1) found (name)"; }}
+closed=$(names "select datname from pg_database where not datallowconn and datname <> 'template0'") || exit
+[ -z "$closed" ] || die "the dump would lack these databases, which allow no connections: $closed." \
+    'Drop them, or run ALTER DATABASE with ALLOW_CONNECTIONS true'
+settings=$(names "select name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'") &&
+    spaces=$(names 'select spcname from pg_tablespace where oid >= 16384') &&
+    subscriptions=$(names 'select subname from pg_subscription') || exit
+run pg_dumpall pg_dumpall -w --no-tablespaces
+ends_with /dev/fd/7 '-- PostgreSQL database cluster dump complete' || die pg_dumpall has not finished its dump
+echo "SET client_encoding = 'UTF8'; SET default_transaction_read_only = off;" && sql -c "{_PROPERTIES}" || exit
+warn_of "settings of ALTER SYSTEM are not saved, so move them to the service's command" "$settings"
+warn_of 'tablespaces are not saved, so a restore puts their tables into the main volume' "$spaces"
+warn_of 'subscriptions come back disabled, and without their progress' "$subscriptions"
+finish_dump
+"""
+
+_EMPTY = r"""
+select format('alter database %I is_template false', datname), format('drop database %I %s', datname,
+    case when current_setting('server_version_num')::int >= 130000 then 'with (force)' end)
+    from pg_database where datname not in ('template0', current_database()) \gexec
+select format('drop owned by %I', rolname) from pg_roles where oid >= 16384 and rolname <> current_user \gexec
+select format('drop role %I', rolname) from pg_roles where oid >= 16384 and rolname <> current_user \gexec
+alter role current_user reset all;
+create database template1 template template0 is_template true;
+create database postgres template template0;
+\connect postgres
+drop database skep_load;
+"""
+"""Removes all that the image's init scripts have made. It runs in a database of its own, `skep_load`."""
+
+LOAD = rf"""
+require_whole
+own=$(sql -d template1 -c 'select quote_ident(current_user)') || exit
+sql -d template1 -c 'create database skep_load template template0' || exit
+printf %s "{_EMPTY}" | sql -d skep_load || exit
+without_own_role() {{
+    while IFS= read -r line; do
+        case $line in "CREATE ROLE $own;"|"ALTER ROLE $own WITH "*) continue;; esac
+        printf '%s\n' "$line"
+        case $line in '\connect '*) break;; esac
+    done
+    cat && printf '\n%s\n' '\echo loaded'
+}}
+load() {{ ended=$(without_own_role | psql -Xwq -v ON_ERROR_STOP=1 -d postgres -o /dev/null) && [ "$ended" = loaded ]; }}
+run psql load
+finish_load
+"""
+"""Only the lines before the first `\\connect` are filtered: later ones may be rows. The echo proves the end."""
+
+LOAD_FOREIGN = r"""
+[ "$(head -c 5 /dev/stdin)" = PGDMP ] || refuse_foreign 'is no archive of pg_dump -Fc'
+run pg_restore pg_restore -w -d template1 --create --clean --if-exists --exit-on-error
+finish_load
+"""
+"""An archive has one database and no roles, so the copy keeps what its init scripts have made."""

@@ -1,0 +1,320 @@
+"""The scripts of `x-skep.database` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
+
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+import yaml
+
+from skep.model.app_jobs import AppRole
+from skep.model.databases import RECIPES, Contents, Database
+from skep.model.logs import LogLine
+from skep.model.restic import Done
+from skep.model.stack import ServiceOptions
+from skep.planner.sets import recipes
+from skep.planner.sets.app_requests import COMMAND_SCRIPT, FOLDER
+from tests.e2e.sets.conftest import RECIPES as OLD_RECIPES
+from tests.e2e.waiting import eventually
+from tests.engines import mariadb, postgres
+from tests.engines.host import HostEngine
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+PG17, PG18, MARIADB = "recipes/postgres:17", "recipes/postgres:18", "recipes/mariadb:11"
+
+
+class FailedError(Exception):
+    """A command has failed. The message is its standard error."""
+
+
+@dataclass
+class Server:
+    """A running container. Its commands share the folder of the dump with those of all other servers."""
+
+    lab: "Lab"
+    id: str
+    image: str
+    options: list[str]
+
+    @property
+    def database(self) -> Database:
+        return "mariadb" if self.image == MARIADB else "postgres"
+
+    def run(self, role: AppRole, command: str) -> Done:
+        """Run a command as a job does."""
+        address = self.lab.engine.docker("inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", self.id)
+        own = [f"--env=SKEP_HOST={address}", f"--env=SKEP_COMMAND={command}", f"--volume={self.lab.folder}:{FOLDER}"]
+        script = ["--entrypoint=sh", self.image, "-c", COMMAND_SCRIPT, "skep", role, FOLDER]
+        words = ["docker", "-H", self.lab.engine.endpoint, "run", "--rm", *self.options, *own, *script]
+        done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=600)
+        if done.returncode:
+            raise FailedError(done.stderr)
+        log = [LogLine(0, False, line) for line in done.stdout.splitlines()]
+        return recipes.read_report([*log, *(LogLine(0, True, line) for line in done.stderr.splitlines())], str)
+
+    def dump(self) -> Done:
+        return self.run(AppRole.DUMP, recipes.command_of(AppRole.DUMP, ServiceOptions(), RECIPES[self.database]))
+
+    def load(self, *, is_foreign: bool = False) -> Done:
+        recipe = "" if is_foreign else RECIPES[self.database]
+        return self.run(AppRole.LOAD, recipes.command_of(AppRole.LOAD, ServiceOptions(database=self.database), recipe))
+
+    def sh(self, script: str) -> str:
+        """Run a script in the server's container, with the connection of a `verify`."""
+        command = recipes.command_of(AppRole.VERIFY, ServiceOptions(database=self.database, verify=script), "")
+        address = self.lab.engine.docker("inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", self.id)
+        try:
+            return self.lab.engine.docker("exec", f"--env=SKEP_HOST={address}", self.id, "sh", "-c", command)
+        except subprocess.CalledProcessError as error:
+            raise FailedError(error.stderr) from None
+
+    def sql(self, statements: str) -> str:
+        client = "mariadb -N" if self.image == MARIADB else "psql -qAt -v ON_ERROR_STOP=1"
+        return self.sh(f"{client} <<'END'\n{statements}\nEND")
+
+    def wait(self) -> None:
+        words = ["docker", "-H", self.lab.engine.endpoint, "exec", self.id, *recipes.health_test(self.database)]
+        eventually(lambda: subprocess.run(words, check=False, capture_output=True).returncode, 0)
+
+    def restart(self) -> None:
+        self.lab.engine.docker("restart", "--time=100", self.id)
+        self.wait()
+
+
+@dataclass
+class Lab:
+    """Starts servers, which are removed after the test."""
+
+    engine: HostEngine
+    folder: Path
+    started: list[str] = field(default_factory=list)
+
+    def start(self, image: str, init: str = "", **variables: str) -> Server:
+        """`init` is the SQL of an init script. A variable that ends in `_FILE` gets a file with the value."""
+        files = self.folder / f"server{len(self.started)}"
+        files.mkdir()
+        (files / "init.sql").write_text(init)
+        options = [f"--volume={files}:/docker-entrypoint-initdb.d:ro"]
+        for name, value in variables.items():
+            if name.endswith("_FILE"):
+                (files / name).write_text(f"{value}\n")
+            options.append(f"--env={name}={f'/docker-entrypoint-initdb.d/{name}' if name.endswith('_FILE') else value}")
+        self.started.append(self.engine.docker("run", "--detach", *options, image))
+        server = Server(self, self.started[-1], image, options)
+        server.wait()
+        return server
+
+    def cut_dump(self) -> None:
+        """Drop the second half of the dump's lines, so that only a recipe can notice."""
+        lines = (self.folder / "dump").read_bytes().splitlines(keepends=True)
+        size = (self.folder / "dump").write_bytes(b"".join(lines[: len(lines) // 2]))
+        (self.folder / "size").write_text(str(size))
+
+
+@pytest.fixture(scope="module")
+def images(host_engine: HostEngine) -> None:
+    postgres.build_like_official(host_engine, PG17, 17)
+    postgres.build_like_official(host_engine, PG18, 18)
+    mariadb.build_like_official(host_engine, MARIADB)
+
+
+@pytest.fixture
+def lab(host_engine: HostEngine, images: None, tmp_path: Path) -> Iterator[Lab]:
+    lab = Lab(host_engine, tmp_path)
+    yield lab
+    host_engine.docker("rm", "--force", "--volumes", *lab.started)
+
+
+def old_dump(name: str) -> str:
+    """The `dump` of a recipe of 0.4.0."""
+    service = yaml.safe_load((OLD_RECIPES / f"{name}.yaml").read_text())["services"]["db"]
+    return str(service["x-skep"]["dump"]).replace("$$", "$")
+
+
+# --- PostgreSQL
+
+SHOP = r"""
+create role reports login password 'of-reports';
+create role staff;
+grant staff to reports;
+create table orders (note text);
+insert into orders values ('CREATE ROLE "Ad min";'), ('\connect other'), ('größer');
+alter table orders owner to reports;
+create extension hstore;
+alter database postgres set search_path = "$user", 'a b', public;
+alter role reports in database postgres set work_mem = '7MB';
+revoke connect on database postgres from public;
+grant connect on database postgres to staff;
+create database "bill ing=|'" encoding 'LATIN1' locale 'C' template template0;
+\connect -reuse-previous=on "dbname='bill ing=|\''"
+create table bills as select 'é' as sign;
+alter database "bill ing=|'" set default_transaction_read_only = on;
+"""
+INIT = """
+create role reports;
+create role seeded;
+create table seeds as select 1;
+grant select on seeds to seeded;
+create database template_seeded is_template true;
+"""
+FACTS = """
+select string_agg(note, '/') from orders;
+select tableowner from pg_tables where tablename = 'orders';
+select extname from pg_extension order by 1;
+select rolname, pg_has_role(oid, 'staff', 'member') from pg_roles where rolname !~ '^pg_' order by 1;
+select datname, encoding, datistemplate, (select array_agg(a::text order by a::text) from unnest(datacl) a)
+    from pg_database order by 1;
+select setconfig from pg_db_role_setting order by 1;
+"""
+
+
+@pytest.mark.parametrize(("old", "new"), [(PG17, PG17), (PG17, PG18), (PG18, PG18)])
+def test_postgresql_returns_whole_with_the_present_password(lab: Lab, old: str, new: str) -> None:
+    login = {"POSTGRES_USER_FILE": "Ad min", "POSTGRES_DB": "shop", "PGUSER": "nobody"}
+    live = lab.start(old, POSTGRES_PASSWORD="first $ecret", **login)
+    live.sql(SHOP)
+    assert live.dump() == Done()
+    copy = lab.start(new, INIT, POSTGRES_PASSWORD_FILE="second", **login)
+    assert copy.load() == Done((), Contents(2, 2, 4, ("bill ing=|'", "shop")))
+    copy.restart()
+    assert copy.sql(FACTS) == live.sql(FACTS)
+    assert copy.sh("PGPASSWORD=of-reports psql -U reports -d postgres -Atc 'show work_mem'") == "7MB"
+    with pytest.raises(FailedError, match="password authentication failed"):
+        copy.sh("PGPASSWORD='first $ecret' psql -c ''")
+
+
+def test_pgvector_and_postgis_return_with_their_template(lab: Lab) -> None:
+    init = "create database template_postgis is_template true; create extension postgis;"
+    live = lab.start(PG17, init, POSTGRES_PASSWORD="secret")
+    live.sql("""
+        create extension vector;
+        create table places as select '[1,2]'::vector(2) as taste, 'SRID=4326;POINT(9 0)'::geometry as spot;
+        create index on places using hnsw (taste vector_l2_ops);
+    """)
+    assert live.dump() == Done()
+    copy = lab.start(PG17, init, POSTGRES_PASSWORD="secret")
+    assert copy.load() == Done((), Contents(1, 1, 1, ("postgres",)))
+    assert copy.sql("select taste <-> '[1,5]', round(st_x(st_transform(spot, 32632))) from places") == "3|500000"
+
+
+def test_postgresql_says_what_it_cannot_save(lab: Lab) -> None:
+    live = lab.start(PG18, POSTGRES_HOST_AUTH_METHOD="trust")
+    live.sh("mkdir /tmp/fast && chown postgres /tmp/fast")
+    live.sql("""
+        alter system set work_mem = '9MB';
+        create tablespace fast location '/tmp/fast';
+        create table orders tablespace fast as select 1;
+    """)
+    assert [warning.rpartition(": ")[2] for warning in live.dump().warnings] == ["work_mem", "fast"]
+    copy = lab.start(PG18, POSTGRES_HOST_AUTH_METHOD="trust")
+    assert copy.load().contents == Contents(1, 1, 1, ("postgres",))
+    lab.cut_dump()
+    with pytest.raises(FailedError, match="the dump is truncated"):
+        copy.load()
+    live.sql("create database closed allow_connections false")
+    with pytest.raises(FailedError, match="allow no connections: closed"):
+        live.dump()
+
+
+def test_a_load_stops_at_its_first_error_and_a_dump_at_a_wrong_password(lab: Lab) -> None:
+    live = lab.start(PG17, "create extension vector", POSTGRES_PASSWORD="secret")
+    live.dump()
+    with pytest.raises(FailedError, match='extension "vector" is not available'):
+        lab.start(PG18, POSTGRES_PASSWORD="secret").load()
+    live.sql("alter role postgres password 'other'")
+    with pytest.raises(FailedError, match="must be those of the database"):
+        live.dump()
+
+
+def test_the_old_recipes_archive_loads_and_plain_sql_is_refused(lab: Lab) -> None:
+    variables = {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD_FILE": "secret", "PGUSER": "postgres"}
+    live = lab.start(PG17, "create role reports", **variables)
+    live.sql("create table orders as select 1; grant select on orders to reports")
+    live.run(AppRole.DUMP, old_dump("PostgreSQL"))
+    copy = lab.start(PG18, "create role reports; create table seeds as select 1", **variables)
+    assert copy.load(is_foreign=True) == Done((), Contents(1, 1, 1, ("shop",)))
+    live.run(AppRole.DUMP, old_dump("PostgreSQL").replace("-Fc", ""))
+    with pytest.raises(FailedError, match="`load`"):
+        copy.load(is_foreign=True)
+
+
+# --- MariaDB
+
+MARIA_SHOP = """
+create table shop.orders (note text, raw blob);
+insert into shop.orders values ('größer 🙂', x'00ff0d0a'), ('-- skep: end of accounts', null);
+create database `bill ``ing`;
+create table `bill ``ing`.bills as select 1 as id;
+create role staff;
+grant select on `bill ``ing`.bills to staff;
+create user reports identified by 'of-reports';
+grant staff to reports;
+set default role staff for reports;
+create definer = reports view shop.one as select 1;
+create procedure shop.count_orders() select count(*) from shop.orders;
+grant execute on procedure shop.count_orders to reports;
+create event shop.nightly on schedule every 1 day do select 1;
+create user root@'192.0.2.1' identified by 'of-the-office';
+set password for app = password('changed');
+"""
+MARIA_FACTS = """
+select note, hex(raw) from shop.orders;
+show databases;
+select user, host from mysql.global_priv order by 1, 2;
+select name from mysql.event;
+show grants for reports;
+show grants for app;
+"""
+
+
+def test_mariadb_returns_whole_and_keeps_its_own_logins_after_a_restart(lab: Lab) -> None:
+    variables = {"MARIADB_DATABASE": "shop", "MARIADB_USER": "app", "MARIADB_PASSWORD": "initial"}
+    live = lab.start(MARIADB, MYSQL_ROOT_PASSWORD="first $ecret", **variables)
+    live.sql(MARIA_SHOP)
+    assert live.dump() == Done()
+    init = "create database seeds; create user seeded; create role staff;"
+    copy = lab.start(MARIADB, init, MARIADB_ROOT_PASSWORD_FILE="second", **variables)
+    assert copy.load() == Done((), Contents(2, 2, 3, ("bill `ing", "shop")))
+    copy.restart()
+    assert copy.sql(MARIA_FACTS) == live.sql(MARIA_FACTS)
+    assert copy.sh("mariadb -u reports -pof-reports -Ne 'select id from `bill ``ing`.bills'") == "1"
+    assert copy.sh("mariadb -u app -pchanged -Ne 'call shop.count_orders()'") == "2"
+    assert copy.sh(f"command mariadb --defaults-file={mariadb.HEALTH_LOGIN} -h 127.0.0.1 -Ne 'select 1'") == "1"
+    with pytest.raises(FailedError, match="Access denied"):
+        copy.sh("mariadb '-pfirst $ecret' -e 'select 1'")
+
+
+def test_mariadb_says_what_it_cannot_save(lab: Lab) -> None:
+    live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
+    copy = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
+    assert (live.dump(), copy.load()) == (Done(), Done((), Contents(0, 0, 0)))
+    live.sql("""
+        create database shop;
+        create table shop.logs (id int) engine MyISAM;
+        create table shop.prices (id int) with system versioning;
+        create table shop.gone (id int);
+        grant select on shop.gone to reports identified by 'of-reports';
+        drop table shop.gone;
+    """)
+    assert [warning.rpartition(": ")[2] for warning in live.dump().warnings] == ["shop.logs", "shop.prices"]
+    [warning] = copy.load().warnings
+    assert "shop.gone" in warning
+    lab.cut_dump()
+    with pytest.raises(FailedError, match="the dump is truncated"):
+        copy.load()
+    live.sql("set password = password('other')")
+    with pytest.raises(FailedError, match="must be that of the database"):
+        live.dump()
+
+
+def test_the_old_recipes_sql_loads_and_the_schema_mysql_is_refused(lab: Lab) -> None:
+    variables = {"MARIADB_DATABASE": "shop", "MARIADB_ROOT_PASSWORD_FILE": "secret"}
+    live = lab.start(MARIADB, "create table orders as select 1", **variables)
+    live.run(AppRole.DUMP, old_dump("MariaDB"))
+    copy = lab.start(MARIADB, "create table seeds as select 1", **variables)
+    assert copy.load(is_foreign=True) == Done((), Contents(1, 1, 1, ("shop",)))
+    live.run(AppRole.DUMP, old_dump("MariaDB").replace("--databases shop", "--all-databases"))
+    with pytest.raises(FailedError, match=r"has the schema mysql.*`load`"):
+        copy.load(is_foreign=True)
