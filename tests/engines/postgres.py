@@ -152,7 +152,7 @@ def _conda_entries(major: int) -> list[Entry]:
     programs += (path for name in modules for path in root.glob(f"lib/{name}.so"))
     data = [path for pattern in shared for path in (root / "share").glob(pattern) if not path.is_symlink()]
     data += (root / "share/zoneinfo" / zone for zone in ("GMT", "UTC"))
-    data += Path("/usr/lib/locale/C.utf8").rglob("LC_*")
+    data += Path("/usr/lib/locale/C.utf8").rglob("*")
     files = {str(path): path for path in (*programs, *data) if path.is_file()}
     files |= libraries([*programs, Path("/usr/bin/setpriv")])
     placed = {os.path.normpath(path).replace(str(root), home): source.resolve() for path, source in files.items()}

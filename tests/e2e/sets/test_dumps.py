@@ -122,7 +122,7 @@ def test_a_dump_needs_no_root_and_its_errors_hide_secrets(swarm: Swarm) -> None:
 
 def test_mariadb_comes_back_and_refuses_a_dump_without_its_end(swarm: Swarm) -> None:
     def sql(statement: str) -> str:
-        return swarm.exec("maria_db", "mariadb", "shop", "-Ne", statement)
+        return swarm.exec("maria_db", "mariadb", f"-p{PASSWORD}", "shop", "-Ne", statement)
 
     image = mariadb.build_like_official(swarm.skep.engine, "skep/mariadb:1")
     swarm.skep.apply(swarm.groups.replace(POSTGRES, f"{POSTGRES}, {image}"))

@@ -76,7 +76,14 @@ class Server:
 
     def wait(self) -> None:
         words = ["docker", "-H", self.lab.engine.endpoint, "exec", self.id, *recipes.health_test(self.database)]
-        eventually(lambda: subprocess.run(words, check=False, capture_output=True).returncode, 0)
+
+        def is_ready() -> bool:
+            if self.lab.engine.docker("inspect", "--format={{.State.Running}}", self.id) != "true":
+                logs = subprocess.run([*words[:3], "logs", self.id], check=True, capture_output=True, text=True)
+                raise FailedError(logs.stderr)
+            return subprocess.run(words, check=False, capture_output=True).returncode == 0
+
+        eventually(is_ready, True)
 
     def restart(self) -> None:
         self.lab.engine.docker("restart", "--time=100", self.id)

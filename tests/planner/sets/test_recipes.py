@@ -1,0 +1,75 @@
+"""The parts of the recipes that need no server. `tests/e2e/sets/test_recipes.py` runs them against real ones."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from skep.model.app_jobs import AppRole
+from skep.model.databases import RECIPES, Contents, Database, contents_text, port_of
+from skep.model.logs import LogLine
+from skep.model.restic import Done
+from skep.model.sets import StackPartView, StackTransfer, StackTransferKind, StoredStackTransfer
+from skep.model.stack import ServiceOptions
+from skep.planner.sets.plans import dump_bytes
+from skep.planner.sets.recipes import command_of, read_report
+
+SHELLS = ["dash", "busybox sh", "bash --posix"]
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("database", RECIPES)
+def test_each_script_is_valid_in_the_shells_of_the_images(shell: str, database: Database) -> None:
+    for role, recipe in ((AppRole.DUMP, RECIPES[database]), (AppRole.LOAD, RECIPES[database]), (AppRole.LOAD, "")):
+        script = command_of(role, ServiceOptions(database=database), recipe)
+        subprocess.run([*shell.split(), "-n", "-c", script], check=True)
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize(
+    ("variables", "seen"),
+    [
+        ({"PGUSER": "app", "PGHOST": "/tmp"}, "copy postgres  postgres "),
+        ({"POSTGRES_USER": "ann", "POSTGRES_PASSWORD": "a$b", "SKEP_PORT": "5433"}, "copy ann a$b ann 5433"),
+        ({"POSTGRES_PASSWORD_FILE": "key", "POSTGRES_DB": "shop", "PGPORT": "7"}, "copy postgres from file shop 7"),
+    ],
+)
+def test_verify_gets_the_connection(shell: str, variables: dict[str, str], seen: str, tmp_path: Path) -> None:
+    (tmp_path / "key").write_text("from file\n")
+    verify = """sh -c 'printf %s "$PGHOST $PGUSER $PGPASSWORD $PGDATABASE $PGPORT"'"""
+    words = [*shell.split(), "-c", command_of(AppRole.VERIFY, ServiceOptions(database="postgres", verify=verify), "")]
+    env = {"PATH": os.environ["PATH"], "SKEP_HOST": "copy", **variables}
+    assert subprocess.run(words, env=env, cwd=tmp_path, capture_output=True, text=True, check=True).stdout == seen
+
+
+@pytest.mark.parametrize(
+    ("command", "port"),
+    [
+        ("postgres -p 5433", "5433"),
+        ("-c port=6", "6"),
+        ("--port=3307", "3307"),
+        ("--extra-port=1", ""),
+        ("mkdir -p a", ""),
+    ],
+)
+def test_the_port_comes_from_the_servers_command(command: str, port: str) -> None:
+    assert port_of(command.split()) == port
+
+
+def test_a_report_has_warnings_and_contents_and_is_missed_aloud() -> None:
+    log = [LogLine(0, False, "4096"), LogLine(0, False, "report 11 1 12000 73686F70"), LogLine(0, True, "odd")]
+    assert read_report(log, str.upper) == Done(("ODD",), Contents(11, 1, 12000, ("SHOP",)))
+    assert contents_text(Contents(11, 1, 12000, ("shop",))) == "11 databases (shop, …), 1 table and 12,000 rows"
+    assert read_report([LogLine(0, False, "report")], str) == Done()
+    assert read_report([], str).warnings
+
+
+@pytest.mark.parametrize(("last_recipe", "expected"), [("postgres/1", 10), ("", 500)])
+def test_only_a_dump_of_the_same_recipe_tells_the_size(last_recipe: str, expected: int) -> None:
+    def backup(recipe: str) -> StackTransfer:
+        part = StackPartView("data", "node", "db", 10, recipe=recipe)
+        return StackTransfer("", StackTransferKind.BACKUP, "shop", "swarm", "offsite", parts=(part,))
+
+    stored = StoredStackTransfer(backup("postgres/1"), volume_bytes=(("data", 500),))
+    assert dump_bytes(stored, backup(last_recipe)) == {"data": expected}

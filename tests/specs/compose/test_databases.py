@@ -1,0 +1,103 @@
+"""`x-skep.database`: the volume that it finds, and its faults in a file and in a plan."""
+
+import json
+from typing import Any
+
+import pytest
+
+from skep.model.spec import StackSpec
+from skep.specs.canonical import from_json, to_json
+from skep.specs.compose.reader import create_requests
+from tests.planner.sets.test_policy_checks import faults, promise
+from tests.specs.compose.reading import errors, read
+
+HOME = "/var/lib/postgresql"
+MARIADB = {"image": "mariadb:11", "volumes": ["data:/var/lib/mysql"], "x-skep": {"database": "mariadb"}}
+
+
+def file(**keys: Any) -> str:
+    db = {
+        "image": "postgres:17",
+        "environment": {"POSTGRES_PASSWORD": "secret"},
+        "volumes": [f"data:{HOME}/data"],
+        "x-skep": {"database": "postgres"},
+    }
+    objects = {"volumes": {"data": {}, "other": {}}, "secrets": {"key": {"external": True}}}
+    return json.dumps({"x-skep": {"backup": {"to": "offsite"}}, "services": {"db": db | keys}, **objects})
+
+
+def stack(**keys: Any) -> StackSpec:
+    return StackSpec("st", read(file(**keys)).contents)
+
+
+def test_the_stack_stores_the_line_and_no_request_changes() -> None:
+    spec = stack()
+    options = json.loads(to_json(spec))["Services"]["db"]["Options"]
+    assert options == {"Database": "postgres", "DumpOf": "st_data"}
+    assert from_json(to_json(spec)) == spec
+    assert create_requests(spec.contents) == create_requests(stack(**{"x-skep": {}}).contents)
+    assert (faults(spec), promise(spec).stops, promise(spec).unchecked) == ([], (), ())
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"volumes": [f"data:{HOME}/data/", f"other:{HOME}"]},
+        {"image": "postgres:18-alpine", "volumes": [f"data:{HOME}"]},
+        {"image": "postgres:18", "volumes": [f"other:{HOME}", f"data:{HOME}/18/docker"]},
+        {"image": "postgres:18", "environment": {"PGDATA": f"{HOME}/data/pg"}},
+        {"image": "pgvector/pgvector:0.8.1-pg18", "volumes": [f"data:{HOME}"]},
+        {"image": "postgis/postgis:17-3.5"},
+        {"image": "postgres", "volumes": [f"data:{HOME}"]},
+        {"image": "registry:5000/own:18"},
+        {"image": "own", "volumes": [f"data:{HOME}/18/docker"]},
+        {"environment": {"PGDATA": "/pg/data"}, "volumes": ["data:/pg", f"other:{HOME}/data"]},
+        MARIADB,
+        MARIADB | {"command": "--datadir=/db", "volumes": ["data:/db", "other:/var/lib/mysql"]},
+        {"healthcheck": {"disable": True}},
+    ],
+)
+def test_the_volume_is_found_as_the_official_images_do(keys: dict[str, Any]) -> None:
+    assert stack(**keys).contents.services[0].options.dump_of == "st_data"
+
+
+@pytest.mark.parametrize(
+    ("keys", "words"),
+    [
+        ({"volumes": []}, f"Mount one at {HOME}/data."),
+        ({"volumes": [f"data:{HOME}"]}, f"Mount one at {HOME}/data."),
+        ({"volumes": [f"/srv/db:{HOME}/data"]}, "is in no named volume"),
+        ({"volumes": [f"{HOME}/data"]}, "is in no named volume"),
+        ({"image": "postgres:18"}, f"the data in {HOME}/18/docker is in no named volume. Mount one at {HOME}."),
+        ({"image": "pgvector/pgvector:pg18"}, f"Mount one at {HOME}."),
+        ({"environment": {"PGDATA": "/pg"}}, "Mount one at /pg."),
+        (MARIADB | {"volumes": ["data:/var/lib"]}, "Mount one at /var/lib/mysql."),
+        ({"x-skep": {"database": "mysql"}}, "mariadb"),
+        ({"x-skep": {"database": "postgres", "load": "psql"}}, "cannot stand beside `database`"),
+    ],
+)
+def test_a_file_is_refused_without_the_volume_or_with_commands(keys: dict[str, Any], words: str) -> None:
+    [error] = errors(file(**keys))
+    assert words in str(error)
+
+
+@pytest.mark.parametrize(
+    ("server", "variables", "words"),
+    [
+        ({}, {}, "needs the superuser's password"),
+        ({}, {"POSTGRES_HOST_AUTH_METHOD": "trust"}, ""),
+        ({}, {"POSTGRES_PASSWORD_FILE": "/run/secrets/key"}, ""),
+        ({}, {"POSTGRES_PASSWORD_FILE": "/in/the/image"}, ""),
+        ({}, {"POSTGRES_PASSWORD_FILE": "/run/secrets/other"}, "must name a secret or config"),
+        ({}, {"POSTGRES_PASSWORD": "a", "POSTGRES_USER_FILE": f"{HOME}/data/user"}, "POSTGRES_USER_FILE must name"),
+        (MARIADB, {"MYSQL_ROOT_PASSWORD_FILE": "/run/secrets/key"}, ""),
+        (MARIADB, {"MARIADB_ALLOW_EMPTY_ROOT_PASSWORD": "1"}, ""),
+        (MARIADB, {"MARIADB_USER": "app", "MARIADB_PASSWORD": "a"}, "no other user sees all databases"),
+        (MARIADB, {"MARIADB_RANDOM_ROOT_PASSWORD": "1", "MARIADB_ROOT_PASSWORD": "a"}, "RANDOM_ROOT_PASSWORD keeps"),
+        (MARIADB, {"MARIADB_ROOT_PASSWORD_HASH_FILE": "/run/secrets/key"}, "PASSWORD_HASH keeps"),
+        (MARIADB, {"MARIADB_ROOT_PASSWORD": "a", "MYSQL_ROOT_HOST": "localhost"}, "MYSQL_ROOT_HOST forbids"),
+    ],
+)
+def test_a_plan_needs_the_superusers_login(server: dict[str, Any], variables: dict[str, str], words: str) -> None:
+    found = faults(stack(**server, environment=variables, secrets=["key"]))
+    assert [words in fault and "x-skep.database" in fault for fault in found] == ([True] if words else [])
