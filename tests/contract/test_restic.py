@@ -31,6 +31,7 @@ from skep.model.restic import (
     JobFailure,
     Listing,
     ListSnapshots,
+    Lock,
     Measure,
     Prune,
     Pruned,
@@ -235,8 +236,13 @@ async def only_its_own_lane_removes_a_young_lock(bed: Bed) -> None:
     await bed.jobs.create(order := bed.order(Backup(volume), lane="first"))
     await bed.until(order, lambda state: state.done_bytes)
     bed.signal(order, "STOP")
-    assert cause(await bed.run(Discard(volume), lane="second")) is Cause.LOCKED
-    assert listed(await bed.run(ListSnapshots())) == ()
+    locked = await bed.run(Discard(volume), lane="second")
+    assert cause(locked) is Cause.LOCKED
+    assert re.search(r"locked by \w*@skep-\w+ \(PID \d+\), whose lock is \d+m\d+s old", str(locked)), locked
+    assert await bed.run(Lock(), lane="second") == Done()
+    bed.write(other := name(), "one")
+    replaced = saved(await bed.run(Backup(other, read_all=True, is_replaced=True), lane="second"))
+    assert [(one.id, one.kind) for one in listed(await bed.run(ListSnapshots()))] == [(replaced.id, REPLACED)]
     bed.signal(order, "KILL")
     assert cause((await bed.until(order, lambda state: state.outcome)).outcome) is Cause.INTERRUPTED
     await bed.jobs.remove(order)

@@ -274,7 +274,13 @@ class _Job:
             ]
         while any(exclusive or one.exclusive for one in locks):
             if self.kernel.now_s() >= now_s + LOCK_WAIT_S:
-                raise _ExitError(11, "unable to create lock in backend: repository is already locked")
+                holder = next(one for one in locks if exclusive or one.exclusive)
+                age_s = round(self.kernel.now_s() - (now_s if holder.killed_s is None else holder.killed_s))
+                raise _ExitError(
+                    11,
+                    f"unable to create lock in backend: repository is already locked by PID 7 on {holder.hostname} by "
+                    f"root (UID 0, GID 0)\nlock was created at 2026-01-01 00:00:00 ({age_s // 60}m{age_s % 60}.5s ago)",
+                )
             yield from self._wait(5)
         self.lock = SimLock(self.hostname, exclusive)
         locks.append(self.lock)
@@ -318,6 +324,9 @@ class _Job:
         if self.repository.password is not None:
             self.kernel.violations.append("two jobs have created one repository at once")
         self.repository.password, self.repository.id = self.password, self._new_id()
+
+    def _cat(self) -> Steps:
+        yield from self._open_locked(exclusive=False)
 
     def _backup(self) -> Steps:
         if not self.volume:

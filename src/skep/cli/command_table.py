@@ -379,6 +379,7 @@ def _repository_option(*flags: str, default: str) -> click.Parameter:
     return option("repository", *flags, metavar="REPOSITORY", default="", completes="repository", help=text)
 
 
+IGNORE_SPACE = switch("ignore_space", "--ignore-space", help="Go ahead even if the data may fill its node's disk.")
 REPLACES = (
     switch("confirmed", "--yes", "--force", help="Replace data without asking."),
     switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back."),
@@ -420,8 +421,8 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
     rows = {
         "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, OUTPUT),
-        "restore": (at, other, spare, source, *REPLACES, *changes),
-        "drill": (at, _node_option("Run the drill on this node."), source, *changes),
+        "restore": (at, other, spare, source, *REPLACES, IGNORE_SPACE, *changes),
+        "drill": (at, _node_option("Run the drill on this node."), source, IGNORE_SPACE, *changes),
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
@@ -445,8 +446,10 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     return (
         Command("volume backup", "backups:backup", [volume, to, during, *changes]),
         Command("volume history", "backups:history", [volume, source, NODE_CLUSTER, OUTPUT]),
-        Command("volume restore", "backups:restore", [volume, at, node, as_name, source, *REPLACES, *changes]),
-        Command("volume move", "backups:move", [volume, target, to, *changes]),
+        Command(
+            "volume restore", "backups:restore", [volume, at, node, as_name, source, *REPLACES, IGNORE_SPACE, *changes]
+        ),
+        Command("volume move", "backups:move", [volume, target, to, IGNORE_SPACE, *changes]),
         Command("volume wait", "backups:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
         Command("volume cancel", "backups:cancel", [volume, *changes]),
     )

@@ -75,7 +75,7 @@ class SnapshotKind(StrEnum):
     """A pass that was neither confirmed nor sealed. It may be torn or incomplete."""
     BACKUP = "backup"
     REPLACED = "replaced"
-    """The content of a volume before a restore overwrote it. Retention neither counts nor removes it."""
+    """The data that a restore or move was about to overwrite. Retention neither counts nor removes it."""
     PART = "part"
     """The volume's files in a set."""
     DUMP = "dump"
@@ -125,18 +125,26 @@ class Init:
 
 
 @dataclass(frozen=True, slots=True)
+class Lock:
+    """Take the shared lock that a `Backup` needs, and give it back. Ends with `Done`."""
+
+
+@dataclass(frozen=True, slots=True)
 class Backup:
     """Save a draft. Ends with its `Snapshot`.
 
     read_all: read every file, whatever its times say. Only such a draft may be confirmed or sealed.
     part_of: the draft belongs to this set, and needs neither `Confirm` nor `Discard`.
     dump_of: in a set, `volume` is a scratch volume with the dump that stands for this one.
+    is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
+        which would wait for every lock of the repository.
     """
 
     volume: str
     read_all: bool = False
     part_of: SetName | None = None
     dump_of: str = ""
+    is_replaced: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +256,7 @@ class Measure:
 
 
 _OfSets = Seal | ListSets | Forget | CopyVolume
-Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
+Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""

@@ -71,6 +71,7 @@ class StackTransferRequest:
     at_s, set_id: take the newest set up to this wall time, or the one whose ID starts so.
     force: a restore may replace data, and a backup may risk a full disk.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
+    ignore_space: go ahead even if the data may not fit on its node.
     fill: a rebuild restores only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
@@ -90,6 +91,7 @@ class StackTransferRequest:
     set_id: str = ""
     force: bool = False
     no_save: bool = False
+    ignore_space: bool = False
     fill: tuple[tuple[str, str], ...] = ()
     images: tuple[tuple[str, str], ...] = ()
     release: int = 0
@@ -158,6 +160,7 @@ class StackTransfer:
     warning: str = ""
     undo: tuple[str, ...] = ()
     source_stack: str = ""
+    lock: str = ""
 
     @property
     def is_active(self) -> bool:

@@ -54,7 +54,7 @@ class TransferStep(StrEnum):
     READ_BACK = "read-back"
     """Read that snapshot. It may refer to data that the repository has lost."""
     KEEP = "keep"
-    """Confirm that snapshot."""
+    """Confirm that snapshot. Only the transfers that skep 0.4.0 and earlier have stored have this step."""
     FIRST_BACKUP = "first-backup"
     """Copy to the repository while the services run."""
     FIRST_RESTORE = "first-restore"
@@ -101,6 +101,7 @@ class TransferRequest:
     as_name: a restore creates this volume, and touches no service.
     force: a restore may replace data.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
+    ignore_space: go ahead even if the data may not fit on its node.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     """
@@ -120,6 +121,7 @@ class TransferRequest:
     due_s: float = 0.0
     id: str = ""
     no_save: bool = False
+    ignore_space: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +135,7 @@ class Transfer:
     `warning` names a fault that did not fail it, such as a snapshot that could not be discarded.
     `snapshot` was taken by a backup, or read by a restore. `savedSnapshot` has the data that it overwrote.
     `stack` is set if it is part of the backup or restore of a stack. It may then have several sources and targets, and
-    gives no IDs for them.
+    gives no IDs for them. `lock` names the holder of the repository's lock, while the step waits for that.
     """
 
     id: str
@@ -167,6 +169,7 @@ class Transfer:
     failed_step: TransferStep | None = None
     warning: str = ""
     stack: str = ""
+    lock: str = ""
 
     @property
     def is_active(self) -> bool:
@@ -350,6 +353,7 @@ class StackVolumesRequest:
     stop_s: float = STOP_DEADLINE_S
     no_save: bool = False
     source_stack: str = ""
+    ignore_space: bool = False
 
     @property
     def items(self) -> tuple[TransferItem, ...]:

@@ -76,6 +76,7 @@ BACKUPS = {
     "older than the last one": (50, 40, 0, False),
     "a stored draft": (50, 70, 0, False),
     "unknown and newer": (50, 60, 0, True),
+    "from the future": (50, 9000, 0, False),
     "from before a known restore": (50, 60, 65, False),
     "from before the deploy into a new store": (None, 10, 0, False),
     "the first, and forgotten": (None, 30, 0, True),
@@ -87,4 +88,4 @@ def test_a_forgotten_backup_reveals_an_older_store(good_s, found_s, restored_s, 
     draft = StoredTransfer(GOOD, (TransferItem("data", snapshot_s=70),))
     document = StoredTransfers("prod", "data", (draft,), last_good=good_s and replace(GOOD, snapshot_s=good_s))
     record, covered = replace(NEW, restored_s=restored_s), replace(DATA, changed_s=20)
-    assert has_gone_back(record, covered, [document], [found_s]) is expected
+    assert has_gone_back(record, covered, [document], [found_s], 100) is expected

@@ -332,6 +332,10 @@ def listed(*snapshots: Snapshot) -> dict[str, Listing]:
 
 
 OLD, NEW = snapshot("b1", 60.5), snapshot("b2", 120)
+WAIVER = (
+    "Free some space. The need is an estimate: to try anyway, and risk a full disk, run `skep volume move data` with "
+    "--ignore-space"
+)
 DRAFT, SAVED = snapshot("d1", 180, kind=SnapshotKind.DRAFT), snapshot("s1", 180, kind=SnapshotKind.REPLACED)
 NAMESAKE, FOREIGN = snapshot("n1", 180, origin="theirs"), snapshot("f1", 180, cluster="test", origin="theirs")
 ALL = listed(OLD, NEW, DRAFT, SAVED, NAMESAKE, FOREIGN)
@@ -399,7 +403,7 @@ FULL, ABSENT, UNKNOWN = Space(True, False, 50, 0), Space(False, False, 0, 50), J
         (FULL, ABSENT, (False, "the data takes 50B, and b has 50B free")),
         (FULL, Space(True, True, 0, 50), (False, "the data takes 50B, and b has 50B free")),
         (FULL, Space(True, False, 30, 20), (True, "the data takes 50B, and b has 20B free")),
-        (FULL, Space(True, False, 30, 19), "refused: b has 19B free, and the data needs 20B"),
+        (FULL, Space(True, False, 30, 19), f"refused: b has 19B free, and the data needs 20B\n{WAIVER}"),
         (FULL, UNKNOWN, (True, "skep has not checked the space on b: no luck")),
         (UNKNOWN, ABSENT, (False, "skep has not checked the space on b: no luck")),
         (ABSENT, FULL, "refused: node a has no volume data: no service has run yet"),
@@ -411,6 +415,11 @@ def test_a_target_needs_room_and_is_saved_unless_seen_empty(source, target, expe
         return stored.items[0].must_save, note
 
     assert result(measure) == expected
+
+
+def test_a_user_can_accept_a_lack_of_room() -> None:
+    _, [note] = plans.with_space(planned(MOVE_TO_B), [FULL], [Space(True, False, 30, 19)], ignore_space=True)
+    assert note.startswith("the disk may fill up")
 
 
 @pytest.mark.parametrize("remedy", [{"snapshot": "b1"}, {"was_partial": False}, {"must_save": False}])

@@ -5,9 +5,16 @@ import json
 import pytest
 
 from skep.model.logs import LogLine
-from skep.model.restic import Backup, Cause, JobFailure, Order, Restore
+from skep.model.restic import Backup, Cause, JobFailure, Order, Prune, Pruned, Restore
 from skep.model.runs import RunState, Verdict
-from skep.planner.backups.restic_output import failure, lacks_only_deleted_files, lines_needed, progress
+from skep.planner.backups.restic_output import (
+    failure,
+    lacks_only_deleted_files,
+    lines_needed,
+    progress,
+    result,
+    undeleted,
+)
 
 ORDER = Order("job", "prod", "A", "offsite", Restore("data", "s1", "data"))
 MISSING = "ReadFull(<data/13aeb08ad4>): The specified key does not exist."
@@ -36,6 +43,23 @@ def cause_of(*errors: str) -> Cause:
 )
 def test_an_error_has_its_cause(error: str, cause: Cause) -> None:
     assert cause_of(error) is cause
+
+
+@pytest.mark.parametrize(("age", "shown"), [("2.986414468s", "2s"), ("1h5m3.2s", "1h5m3s"), ("512.3ms", "512ms")])
+def test_a_lock_is_named_with_its_holder_and_age(age: str, shown: str) -> None:
+    message = (
+        "unable to create lock in backend: repository is already locked exclusively by PID 3147 on laptop by ann (UID "
+        f"0, GID 0)\nlock was created at 2026-12-31 11:14:24 ({age} ago)\nstorage ID b0c05f8e"
+    )
+    log = [LogLine(0, True, json.dumps({"message_type": "exit_error", "code": 11, "message": message}))]
+    found = failure(ORDER, None, "a", Verdict(RunState.FAILED, exit_code=11), log)
+    assert f"is locked by ann@laptop (PID 3147), whose lock is {shown} old" in found.message
+
+
+def test_a_prune_that_could_not_delete_has_failed_whatever_its_code() -> None:
+    log = [LogLine(0, False, "removing 2 old packs"), LogLine(0, True, "unable to remove data/0a from the repository")]
+    order = Order("job", "prod", "A", "offsite", Prune())
+    assert (result(order, "", "a", log[:1]), result(order, "", "a", log)) == (Pruned(True), undeleted(order))
 
 
 def test_the_errors_that_follow_from_damage_do_not_hide_it() -> None:

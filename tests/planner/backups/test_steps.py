@@ -102,6 +102,9 @@ def states(stored: StoredTransfer) -> Iterator[StoredTransfer]:
             yield (stored := replace(turn, spent=()))
 
 
+EARLIER_RESTORE = tuple(
+    map(TransferStep, "lock read wait stop measure save read-back keep restore pin start tidy".split())  # noqa: SIM905
+)
 SUCCESSES = {
     "backup": (
         at("backup", "queued"),
@@ -126,9 +129,8 @@ SUCCESSES = {
         at("move", "queued"),
         [
             ("running", "B", restic.Measure("data")),
-            ("running", "B", restic.Backup("data", read_all=True)),
+            ("running", "B", restic.Backup("data", read_all=True, is_replaced=True)),
             ("running", "B", restic.Read("save")),
-            ("running", "B", restic.Confirm("data", "save", SnapshotKind.REPLACED)),
             ("running", "A", restic.Backup("data")),
             ("running", "B", restic.Restore("data", "first-backup", "data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
@@ -136,7 +138,7 @@ SUCCESSES = {
             ("running", "A", restic.Confirm("data", "backup", manual_on="1970-01-01")),
             ("running", "A", restic.Discard("data")),
         ],
-        {"fill": "pinned", "saved_snapshot": "keep"},
+        {"fill": "pinned", "saved_snapshot": "save"},
     ),
     "restore without a way back": (
         at("restore", "queued", must_save=True, steps=steps.steps_of(TransferKind.RESTORE, saves=False)),
@@ -150,7 +152,19 @@ SUCCESSES = {
     "restore in place": (
         at("restore", "queued", must_save=True),
         [
-            ("running", "A", restic.Discard("data")),
+            ("running", "A", restic.Lock()),
+            ("running", "A", restic.Read("old")),
+            ("stopped", "A", restic.Measure("data")),
+            ("stopped", "A", restic.Backup("data", read_all=True, is_replaced=True)),
+            ("stopped", "A", restic.Read("save")),
+            ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
+        ],
+        {"fill": "pinned", "saved_snapshot": "save"},
+    ),
+    "restore that an earlier release has stored": (
+        at("restore", "queued", must_save=True, steps=EARLIER_RESTORE),
+        [
+            ("running", "A", restic.Lock()),
             ("running", "A", restic.Read("old")),
             ("stopped", "A", restic.Measure("data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
@@ -194,8 +208,8 @@ def test_only_the_restore_reads_another_volume_and_repository(step, repository, 
 @pytest.mark.parametrize(
     ("stored", "read"),
     [
-        (at("restore", "queued", must_save=True), ["old", "keep"]),
-        (at("restore", "keep", must_save=True, saved="save", **HALTED), ["old", "keep"]),
+        (at("restore", "queued", must_save=True, steps=EARLIER_RESTORE), ["old", "keep"]),
+        (at("restore", "keep", must_save=True, saved="save", steps=EARLIER_RESTORE[-4:], **HALTED), ["old", "keep"]),
         (at("restore", "restore", must_save=True, saved="keep", fill="partial", **HALTED), []),
         (at("move", "first-backup", must_save=True, saved="keep"), ["keep"]),
     ],
@@ -252,8 +266,13 @@ STOPS = {
         {"step": "stop", "deadline_s": 0},
     ),
     "a locked repository delays the stop": (at("backup", "wait"), seen(others=[busy("backup", "tidy")]), QUEUE),
-    "a restore that saves waits for backups": (
+    "a restore shares the repository with backups": (
         at("restore", "wait", must_save=True),
+        seen(others=[busy("backup", "backup")]),
+        {"is_halted": True},
+    ),
+    "an earlier release's restore waits for backups": (
+        at("restore", "wait", must_save=True, steps=EARLIER_RESTORE[3:]),
         seen(others=[busy("backup", "backup")]),
         QUEUE,
     ),
@@ -369,7 +388,7 @@ JOBS = {
         {"nodes": ["A"]},
     ),
     "a restore's outage reserves the repository": (
-        at("backup", "first-backup"),
+        at("backup", "confirm"),
         seen(others=[at("restore", "stop", must_save=True, **HALTED)]),
         Wait("waiting for the restore of volume data in repository offsite"),
     ),

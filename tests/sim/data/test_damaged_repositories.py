@@ -32,7 +32,7 @@ def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step
         await shop.start(RESTORE, force=True, snapshot=old.snapshot)
         done = await shop.result(within_s=60)
         assert (done.failed_step, fault in done.error, "--no-save" in done.error) == (step, True, True)
-        assert (done.saved_snapshot, len(repository.snapshots), shop.runs_on()) == ("", 2, [source.id])
+        assert (done.saved_snapshot, len(repository.tagged()), shop.runs_on()) == ("", 2, [source.id])
         assert "newer" in shop.content(source).rows
 
         with pytest.raises(RefusedError, match="nothing can bring it back"):

@@ -110,10 +110,10 @@ async def test_the_halt_on_a_partial_copy_does_not_confirm_an_older_spec(shop):
     [
         *(
             (RESTORE, step, False)
-            for step in (TransferStep.WAIT, TransferStep.KEEP, TransferStep.RESTORE, TransferStep.PIN)
+            for step in (TransferStep.WAIT, TransferStep.READ_BACK, TransferStep.RESTORE, TransferStep.PIN)
         ),
         *((MOVE, step, False) for step in (TransferStep.FIRST_RESTORE, TransferStep.PIN)),
-        (RESTORE, TransferStep.KEEP, True),
+        (RESTORE, TransferStep.READ_BACK, True),
     ],
 )
 def test_a_transfer_that_has_ended_since_is_not_repeated(take, kind, step, is_cancelled):

@@ -453,7 +453,7 @@ async def test_a_restore_waits_for_a_stale_lock_before_it_stops_the_service(shop
     await shop.open()
     await shop.do(BACKUP)
     tasks, killed_s = shop.tasks(), shop.sim.clock.monotonic_s() - STALE_S + 200
-    shop.restic.repository.locks.append(SimLock("a dead node", exclusive=False, killed_s=killed_s))
+    shop.restic.repository.locks.append(SimLock("a dead node", exclusive=True, killed_s=killed_s))
     await shop.start(RESTORE, force=True)
     assert ((await shop.core.transfers.get(VOLUME, wait_s=150)).step, tasks <= shop.tasks()) == (
         TransferStep.LOCK,

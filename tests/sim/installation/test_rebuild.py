@@ -289,6 +289,14 @@ def test_an_earlier_time_does_not_pass_for_a_running_restore(admin: Admin, saved
     assert admin.rows() == OLDER
 
 
+def test_backups_from_the_future_need_a_time(admin: Admin, saved) -> None:
+    admin.in_world(admin.restic.kernel.clock.step, -30 * 86_400)
+    with pytest.raises(CommandError, match=r"(?s)a backup of stack shop is dated.*a backup of stack wiki is dated"):
+        admin.rebuild()
+    admin.rebuild(at_s=last_s(saved[0]))
+    assert admin.rows() == OLDER
+
+
 def test_the_second_question_leads_past_a_resumed_rehearsal(admin: Admin, saved, capsys, monkeypatch) -> None:
     retag(admin.restic.repository.snapshots, len(saved[0].snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}real")
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, buffer=io.BytesIO(b"n\ny\n")))

@@ -51,7 +51,7 @@ class StackDrillBody(StackBackupBody):
     """A request for a trial restore of a stack's set into scratch volumes.
 
     atSeconds: take the newest set up to this Unix time. setId: take the set whose ID starts so. node: run on this
-    node. The other fields are as for a backup.
+    node. ignoreSpace: go ahead even if the data may not fit. The other fields are as for a backup.
     """
 
     kind = StackTransferKind.DRILL
@@ -59,11 +59,12 @@ class StackDrillBody(StackBackupBody):
     at_s: Annotated[float, Field(ge=1, le=TIME_S_MAX)] | None = None
     set_id: Name | None = None
     node: Name | None = None
+    ignore_space: bool = False
 
     def to_request(self, stack: str, request: Request) -> StackTransferRequest:
         if self.at_s and self.set_id:
             raise InvalidError([Fault("cannot be combined with atSeconds", "setId")])
-        common = super().to_request(stack, request)
+        common = replace(super().to_request(stack, request), ignore_space=self.ignore_space)
         return replace(common, at_s=self.at_s or 0.0, set_id=self.set_id or "", node=self.node or "")
 
 

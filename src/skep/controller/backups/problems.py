@@ -20,6 +20,7 @@ from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import (
     hold_problems,
+    lock_problems,
     loss_problems,
     part_backups,
     repository_problems,
@@ -103,6 +104,8 @@ class BackupProblems:
         problems = [problem for problem in problems if not self._is_excused(problem)]
         for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
             problems += self._of_repository(upkeep, await self._policies.using(upkeep.name), now_s)
+        active = [record.active for record in self._records.all()] + [record.active for record in self._stacks.all()]
+        problems += lock_problems([transfer for transfer in active if transfer])
         self._publish("backups", problems)
         return bool(starts or stacks or problems)
 

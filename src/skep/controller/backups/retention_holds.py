@@ -57,16 +57,17 @@ class RetentionHolds:
             await self.hold()
 
     async def _has_gone_back(self, record: UpkeepRecord, order: Order, state: JobState) -> bool:
+        now_s = self.clock.wall_s()
         if isinstance(order.action, Seal):
             stack = (await self.policies.stacks()).get(order.action.backup.stack)
             if stack and stack.policy.keep and stack.policy.to == record.name:
-                return upkeep.has_unknown_sets(record, stack, self.stacks.document(stack.name), state.sets)
+                return upkeep.has_unknown_sets(record, stack, self.stacks.document(stack.name), state.sets, now_s)
         elif isinstance(order.action, Confirm):
             covered = (await self.policies.all()).get(full_name(order.cluster, order.action.volume))
             if covered and covered.policy.keep and covered.policy.to == record.name:
                 volumes = (known.volume for known in self.transfers.all() if known.cluster == order.cluster)
                 documents = [self.transfers.document(order.cluster, volume) for volume in volumes]
-                return upkeep.has_gone_back(record, covered, documents, state.backups_s)
+                return upkeep.has_gone_back(record, covered, documents, state.backups_s, now_s)
         return False
 
     def awaits(self, spec: Spec) -> bool:

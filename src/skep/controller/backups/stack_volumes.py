@@ -67,7 +67,7 @@ class StackVolumes:
         present = [item for item in stored.items if not item.is_new]
         one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
         spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *one_per_node))])
-        stored, free, notes = stack_volumes.with_space(stored, spaces)
+        stored, free, notes = stack_volumes.with_space(stored, spaces, ignore_space=request.ignore_space)
         return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*mount_notes, *notes]), stored.items, free)
 
     async def _routed(self, request: StackVolumesRequest) -> tuple[StackVolumesRequest, list[str]]:

@@ -112,7 +112,7 @@ class Transfers:
         elif request.kind is TransferKind.MOVE and probe:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
             sources, targets = await asyncio.gather(*(self._measure(stored, node) for node in nodes))
-            stored, notes = plans.with_space(stored, sources, targets)
+            stored, notes = plans.with_space(stored, sources, targets, ignore_space=request.ignore_space)
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])
@@ -134,7 +134,7 @@ class Transfers:
         read = [*map(_readable, found)]
         is_stopped = bool(observed.users) and not any(user.is_wanted for user in observed.users)
         stored, snapshot_notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
-        stored, space_notes = plans.with_space(stored, (), spaces)
+        stored, space_notes = plans.with_space(stored, (), spaces, ignore_space=request.ignore_space)
         plans.require_whole(stored)
         will_save = not request.no_save and any(item.must_save for item in stored.items)
         if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository

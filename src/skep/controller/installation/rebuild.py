@@ -90,7 +90,7 @@ class Rebuilds:
         async with self._lock:
             before = await self.documents.get(self.cluster) or Rebuild()
             running = self._running_transfers(due)
-            findings = replace(await self._find(workloads, due, empty, before), at_s=at_s)
+            findings = replace(await self._find(workloads, due, empty, before), at_s=at_s, now_s=self.clock.wall_s())
             fills = plans.choose_fills(findings)
             plans.require_same(fills, running)
             sets = await self._restored_by_hand(findings, set(only) - {fill.stack for fill in fills if fill.backup})

@@ -20,10 +20,10 @@ from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
-from skep.model.sets import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
+from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
 from skep.planner.backups.members import CoveredStack, Member
-from skep.planner.backups.plans import repository_for, why_closed
+from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sets import choice, other_stacks, plans
 from skep.planner.sets.observation import StackObservation
@@ -155,15 +155,17 @@ class StackTransferPlanner:
             return await self._plan_backup(stored, observed, is_dry_run=is_dry_run)
         backup = known_set
         warnings: list[str] = []
+        notes: list[str] = []
         if backup is None:
-            backup, warnings = await self._choose_set(request, stored.transfer.repository, observed)
+            backup, warnings, notes = await self._choose_set(request, stored.transfer, observed)
         if request.source_stack:
             backup, left_out = other_stacks.translated(backup, observed.stack)
             await self._require_unshared(observed, backup)
             warnings += left_out
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
-        return await self._plan_restore(request, stored, observed, backup, warnings)
+        stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
+        return stored, replace(plan, notes=(*notes, *plan.notes))
 
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
@@ -197,10 +199,12 @@ class StackTransferPlanner:
         return stored, plans.plan_view(stored, volumes_plan.view, [*plans.backup_notes(observed), *notes], losses)
 
     async def _choose_set(
-        self, request: StackTransferRequest, repository: str, observed: StackObservation
-    ) -> tuple[BackupSet, list[str]]:
-        """Choose the set that a restore or drill reads. Also returns warnings about sets that a user may prefer."""
+        self, request: StackTransferRequest, transfer: StackTransfer, observed: StackObservation
+    ) -> tuple[BackupSet, list[str], list[str]]:
+        """Choose the set that a restore or drill reads. Also returns warnings and notes on other sets."""
         stack = observed.stack
+        repository = transfer.repository
+        now_s = transfer.created_s
         if request.source_stack:
             stack = await self.owner_of_sets(request.source_stack, stack.cluster)
         last_good = self.records.document(stack.name).last_good
@@ -209,18 +213,22 @@ class StackTransferPlanner:
             raise _listing_error(repository, listing)
         if request.source_stack:
             listing = other_stacks.offered_to(listing, request.stack)
+        wants_newest = not (request.set_id or request.at_s)
+        if request.kind is DRILL and wants_newest:
+            listing = choice.for_drill(listing, last_good.set_id if last_good else "", now_s)
         backup = choice.chosen_set(listing, stack.cluster, stack.name, repository, at_s=request.at_s, id=request.set_id)
         is_last_good_here = last_good is not None and last_good.repository == repository
-        wants_newest = not (request.set_id or request.at_s)
         if request.kind is DRILL and wants_newest:
             plans.require_newest(listing, backup, last_good if is_last_good_here else None)
         if request.kind is DRILL or request.set_id:
-            return backup, []
+            return backup, [], []
+        if wants_newest:
+            choice.require_past(listing, backup, now_s)
         warnings = choice.passed_over(listing, backup, request.at_s)
         if wants_newest and last_good and not is_last_good_here and last_good.set_s > backup.time_s:
             other = last_good.repository
             warnings.append(f"repository {other} has a newer set. To take it, add --from {other}")
-        return backup, warnings
+        return backup, warnings, choice.unscheduled_notes(listing, backup) if wants_newest else []
 
     async def _plan_restore(
         self,
@@ -249,15 +257,13 @@ class StackTransferPlanner:
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup)
 
         shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
-        refusals = [f"{shortage}. Free some space there, or see `skep volume move`" for shortage in shortages]
+        space_notes += waived(shortages, stored.transfer, ignore_space=request.ignore_space)
         # The snapshot of the overwritten data is a write to the repository, and such writes may be paused.
         saves_old_data = not volumes_request.no_save and any(item.must_save for item in volumes_plan.items)
         if saves_old_data and (
             paused := self.jobs.pause.refusal("To replace the data with no way back, add --no-save")
         ):
-            refusals.append(paused)
-        if refusals:
-            raise RefusedError("\n".join(refusals))
+            raise RefusedError(paused)
         sources = other_stacks.source_notes(backup) if request.source_stack else ()
         notes = [*warnings, *sources, *plans.restore_notes(stored, stack), *space_notes]
         return stored, plans.plan_view(stored, volumes_plan.view, notes)
@@ -265,10 +271,13 @@ class StackTransferPlanner:
     async def _plan_drill(
         self, request: StackTransferRequest, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet
     ) -> Planned:
-        """Plan a drill on the best nodes that are known to have room. A full disk would harm live data."""
+        """Plan a drill on the best nodes that are known to have room. A full disk would harm live data.
+
+        If there are none, a user who asks to `ignore_space` gets the best nodes of all.
+        """
         stack = observed.stack
         free_by_node: dict[str, int | JobFailure] = {}
-        refusals: list[str] = []
+        tried: list[tuple[StoredStackTransfer, list[str]]] = []
         node_id = await self.cluster_volumes.find_node(request.node, stack.cluster) if request.node else ""
         no_volume = scratch_name(stored.owner, "disk")  # only the free space matters, so measure a name that is unused
         for items in plans.drill_placements(observed, plans.items_to_restore(request, stack, backup), node_id):
@@ -279,11 +288,15 @@ class StackTransferPlanner:
             shortages, space_notes = plans.check_space(placed, plans.scratch_bytes(placed), free_by_node)
             is_space_known = not any(isinstance(free_by_node[item.target_id], JobFailure) for item in items)
             if is_space_known and not shortages:
-                image_notes = plans.image_notes(observed, backup)
-                notes = [*plans.drill_notes(placed, stack), *image_notes, *space_notes]
-                return placed, plans.plan_view(placed, None, notes)
-            refusals += shortages or space_notes
-        raise RefusedError("\n".join(dict.fromkeys(refusals)))
+                break
+            tried.append((placed, shortages or space_notes))
+        else:
+            placed, shortages = tried[0]
+            if not request.ignore_space:  # the refusal names each node
+                shortages = [shortage for _, lacks in tried for shortage in lacks]
+            space_notes = waived(shortages, placed.transfer, ignore_space=request.ignore_space)
+        notes = [*plans.drill_notes(placed, stack), *plans.image_notes(observed, backup), *space_notes]
+        return placed, plans.plan_view(placed, None, notes)
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

@@ -1,6 +1,7 @@
 """Describes the restic job of each step of a transfer: its name, node and action. `steps.py` decides when it runs."""
 
 import hashlib
+from dataclasses import replace
 
 from skep.model import restic
 from skep.model.backup_policy import utc_day
@@ -12,10 +13,10 @@ BACKUPS = frozenset({TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.
 """The steps that take a snapshot. Their jobs share the repository's lock."""
 RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, TransferStep.UNDO})
 """The steps that write to a volume."""
-EXCLUSIVE = frozenset(
-    {TransferStep.INIT, TransferStep.LOCK, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY}
-)
-"""The steps that must have the repository to themselves. Their jobs mount no volume of the transfer."""
+EXCLUSIVE = frozenset({TransferStep.INIT, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY})
+"""The steps that must have the repository to themselves."""
+ON_REPOSITORY = EXCLUSIVE | {TransferStep.LOCK}
+"""The steps whose jobs mount no volume of the transfer. They run one at a time, and any node can run them."""
 
 
 def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJob:
@@ -31,7 +32,7 @@ def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJo
 def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
     """The ID of the node that runs the present step for this volume, or "" for any node."""
     transfer = stored.transfer
-    if stored.is_anywhere and transfer.step in EXCLUSIVE:
+    if stored.is_anywhere and transfer.step in ON_REPOSITORY:
         return ""
     is_on_target = transfer.step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
     if is_on_target:
@@ -43,6 +44,11 @@ def set_of(stored: StoredTransfer) -> SetName | None:
     """The set to which the snapshots belong, if this is the backup of a stack. They are drafts until it is sealed."""
     transfer = stored.transfer
     return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
+
+
+def saves_draft(stored: StoredTransfer) -> bool:
+    """Whether the overwritten data is saved as a draft, which KEEP confirms. Only skep 0.4.0 and earlier plan that."""
+    return TransferStep.KEEP in stored.steps
 
 
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
@@ -66,6 +72,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     action: restic.Action
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
+        action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
     elif step in RESTORES:
         # With `--as` or `--stack`, the snapshot is of another volume than the one that is written. An UNDO's never is.
         other = transfer.volume if transfer.as_name else item.source
@@ -83,6 +90,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         action = restic.Init()
     elif step is TransferStep.MEASURE:
         action = restic.Measure(volume)
-    else:  # TIDY discards the drafts. LOCK does so too, only to prove that restic's exclusive lock can be taken
+    elif step is TransferStep.LOCK:
+        action = restic.Lock()
+    else:
         action = restic.Discard(volume)
     return action

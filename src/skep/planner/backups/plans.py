@@ -51,6 +51,7 @@ from skep.model.volumes import (
     volumes_on,
     without_pins,
 )
+from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
@@ -597,7 +598,10 @@ def _requested_snapshot(transfer: Transfer, request: TransferRequest, listed: Li
             raise NotFoundError(f"{missing}: see `skep volume history {volume}`")
         return named[0]
     if backups := _backups(transfer, listed, request.at_s):
-        return max(backups, key=lambda snapshot: snapshot.time_s)
+        newest = max(backups, key=lambda snapshot: snapshot.time_s)
+        if not request.at_s and is_future(newest.time_s, transfer.created_s):
+            raise future_refusal(f"volume {volume}", backups, transfer.created_s, f"skep volume history {volume}")
+        return newest
     missing = f"{place} has no backup of volume {volume}"
     if later := _backups(transfer, listed, 0.0):
         oldest = time_text(min(snapshot.time_s for snapshot in later))
@@ -610,12 +614,16 @@ def _requested_snapshot(transfer: Transfer, request: TransferRequest, listed: Li
 
 
 def with_space(
-    stored: StoredTransfer, sources: Sequence[Space | JobFailure], targets: Sequence[Space | JobFailure]
+    stored: StoredTransfer,
+    sources: Sequence[Space | JobFailure],
+    targets: Sequence[Space | JobFailure],
+    *,
+    ignore_space: bool = False,
 ) -> tuple[StoredTransfer, list[str]]:
     """Add each volume's size, and whether its target has data to save. Also returns the notes for the plan.
 
     `sources` and `targets` have a measurement for each item, but a restore has no `sources`. Raises RefusedError if the
-    data cannot fit.
+    data cannot fit, unless the user asks to `ignore_space`.
     """
     transfer = stored.transfer
     items = list(stored.items)
@@ -634,8 +642,21 @@ def with_space(
     needed = size - sum(space.size_bytes for space in spaces)  # the data that is replaced makes room
     free = min(space.free_bytes for space in spaces)
     if needed > free:
-        raise RefusedError(f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}")
+        shortage = f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}"
+        return stored, waived([shortage], transfer, ignore_space=ignore_space)
     return stored, [f"the data takes {size_text(size)}, and {transfer.target} has {size_text(free)} free"]
+
+
+def waived(shortages: Sequence[str], transfer: Transfer | StackTransfer, *, ignore_space: bool) -> list[str]:
+    """The plan's notes on a lack of space that the user accepts. Raises RefusedError unless the user does."""
+    if shortages and not ignore_space:
+        noun, name = noun_and_name(transfer)
+        way = (
+            "Free some space. The need is an estimate: to try anyway, and risk a full disk, "
+            f"run `skep {noun} {transfer.kind} {name}` with --ignore-space"
+        )
+        raise RefusedError("\n".join((*dict.fromkeys(shortages), way)))
+    return [f"the disk may fill up, which harms all services of its node: {shortage}" for shortage in shortages]
 
 
 def require_whole(stored: StoredTransfer) -> None:

@@ -13,8 +13,10 @@ from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, JobFailure, Outcome, Pruned
 from skep.model.sets import StackTransfer
-from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
+from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
+from skep.planner.backups.clocks import is_future, last_past_s
+from skep.planner.backups.reports import noun_and_name, subject_of
 from skep.planner.backups.upkeep import DAY_S, Covered, UpkeepTask, declared_by, is_held, retry_s, title_of
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
@@ -96,7 +98,7 @@ def _backup_problem(
     if failures and (policy or _is_recent(failures[0], now_s)):
         problem = _on_volume(record, "Backup", "BackupFailed", f"its last backup failed; {last}", advice)
         return replace(problem, error=failures[0].error, since_s=failures[-1].ended_s)
-    if policy and policy.schedule and now_s >= (late_s := overdue_s(_recurrence(record, policy, since_s))):
+    if policy and policy.schedule and now_s >= (late_s := overdue_s(_recurrence(record, policy, since_s, now_s))):
         passed = (
             newest for newest in record.transfers[:1] if newest.state in (TransferState.MISSED, TransferState.SKIPPED)
         )
@@ -117,10 +119,14 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
     return [backup for backup in own if backup.state is TransferState.FAILED]
 
 
-def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:
+def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float, now_s: float) -> Recurrence:
     """The facts from which it follows when the volume's next backup is overdue."""
     last = record.last_good or record.lost_backup
-    base_s = max(since_s, record.excused_s, taken_s(last) if last else 0.0)
+    last_s = taken_s(last) if last else 0.0
+    if is_future(last_s, now_s):  # it must not put the alert off, so the backup before it counts
+        earlier = (backup for backup in record.transfers if backup.kind is TransferKind.BACKUP and not backup.stack)
+        last_s = last_past_s([taken_s(good) for good in earlier if good.state is TransferState.SUCCEEDED], now_s)
+    base_s = max(since_s, record.excused_s, last_s)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None and record.active.kind is not TransferKind.RESTORE
     return Recurrence(policy.schedule, policy.timezone, base_s, missed, LATE_MAX_S if is_catching_up else 0.0)
@@ -215,6 +221,33 @@ def _damaged(record: UpkeepRecord) -> ProblemView:
         next="skep checks all its data",
         advice="Run `restic check --read-data`, and follow its advice. skep removes no backups until a check passes.",
     )
+
+
+def lock_problems(active: Sequence[Transfer | StackTransfer]) -> list[ProblemView]:
+    """A problem for each repository whose lock keeps any of these transfers waiting."""
+    problems = []
+    for name in sorted({transfer.repository for transfer in active if transfer.lock}):
+        waiting = [transfer for transfer in active if transfer.lock and transfer.repository == name]
+        has_restore = any(transfer.kind is TransferKind.RESTORE for transfer in waiting)
+        advice = "Wait for the lock's holder, or remove its lock if it is dead."
+        if has_restore:
+            advice += " A restore with --no-save needs no lock, and has no way back."
+        noun, subject = noun_and_name(waiting[0])
+        problem = ProblemView(
+            id=f"{REPOSITORY}/{name}/Lock",
+            attention=Attention.NEEDS_YOU if has_restore else Attention.UNDER_WAY,
+            kind=REPOSITORY,
+            subject=name,
+            name=name,
+            reason="RepositoryLocked",
+            cause=f"its lock holds up {listing(sorted({*map(subject_of, waiting)}))}",
+            error=waiting[0].lock,
+            next="skep retries",
+            advice=advice,
+            command=wait_command(noun, subject, waiting[0].kind),
+        )
+        problems.append(problem)
+    return problems
 
 
 def loss_problems(

@@ -71,6 +71,9 @@ The error for a symlink that could not be read does not match, because the snaps
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
 _FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
 _PACKS_DELETED = re.compile(r"removing [1-9]\d* old packs|deleting unreferenced packs")
+_HOLDER = re.compile(
+    r"by PID (\d+) on (.*?) by (.*?) \(UID .*?lock was created at [^(]*\((-?[\dhm]*?\d+)(?:\.\d+)?(\w+) ago"
+)
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
 
@@ -171,10 +174,22 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
     cause_in_log = Cause.DAMAGED if damage else _cause_by_wording(errors)
     cause = codes.get(end.exit_code) or cause_in_log or Cause.OTHER
+    if cause is Cause.LOCKED and (holders := [*filter(None, map(_HOLDER.search, errors))]):
+        return JobFailure(cause, _lock_text(order.repository, holders[-1]))
     if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
         errors = damage[-1:]
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     return _failure(cause, order, node, _redacted("; ".join(quoted), repository))
+
+
+def _lock_text(repository: str, holder: re.Match[str]) -> str:
+    """Name the holder of a lock, its age, and the way past it."""
+    pid, host, user, age, unit = holder.groups()
+    who = shortened(f"{user}@{host}", MESSAGE_MAX)
+    return (
+        f"repository {repository} is locked by {who} (PID {pid}), whose lock is {age}{unit} old. A dead process's lock "
+        "ends after 30m. If no restic uses the repository, `restic unlock --remove-all` ends it now"
+    )
 
 
 def undeleted(order: Order) -> JobFailure:
@@ -253,7 +268,7 @@ def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Out
             return Snapshot(
                 str(summary["snapshot_id"]),
                 dump_of or volume,
-                SnapshotKind.DRAFT,
+                SnapshotKind.REPLACED if order.action.is_replaced else SnapshotKind.DRAFT,
                 time_of(summary["backup_start"]),
                 order.cluster,
                 origin,

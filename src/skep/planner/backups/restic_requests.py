@@ -263,6 +263,8 @@ def _volume(name: str, target: str, **options: Json) -> JsonObject:
 
 
 def _kind_saved_by(backup: restic.Backup) -> SnapshotKind:
+    if backup.is_replaced:
+        return SnapshotKind.REPLACED
     if backup.dump_of:
         return SnapshotKind.DUMP
     return SnapshotKind.PART if backup.part_of else SnapshotKind.DRAFT
@@ -281,6 +283,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
     match action:
         case restic.Init():
             return ["init"]
+        case restic.Lock():
+            return ["cat", "config"]
         case restic.Backup(volume, read_all, part_of, dump_of):
             tags = own(dump_of or volume, _kind_saved_by(action), *(set_tags(part_of) if part_of else ()))
             force = ["--force"] if read_all else []

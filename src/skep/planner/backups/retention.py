@@ -24,7 +24,7 @@ NAMED_MAX = 10
 _PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
 _REASONS = {SetReason.SCHEDULE: "scheduled", SetReason.MANUAL: "by hand", SetReason.RELEASE: "before a release"}
 
-_Backup = TypeVar("_Backup", BackupSet, Snapshot)
+_Backup = TypeVar("_Backup", bound=BackupSet | Snapshot)
 
 
 def covered_by(keep: Keep | None, newest_first: Sequence[_Backup], now_s: float) -> Iterator[_Backup]:

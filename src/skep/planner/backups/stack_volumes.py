@@ -155,12 +155,13 @@ def _target_refusals(
 
 
 def with_space(
-    stored: StoredTransfer, spaces: Mapping[str, Space | JobFailure]
+    stored: StoredTransfer, spaces: Mapping[str, Space | JobFailure], *, ignore_space: bool = False
 ) -> tuple[StoredTransfer, dict[str, int], list[str]]:
     """Note which of a restore's volumes exist and must be saved. Also returns the free bytes after it, and notes.
 
     `spaces` are the measurements on the targets, by volume. A new volume needs none if another volume on its node has
-    one, which gives the free space. The free bytes are by node ID. Raises RefusedError if the data cannot fit.
+    one, which gives the free space. The free bytes are by node ID. Raises RefusedError if the data cannot fit,
+    unless the user asks to `ignore_space`.
     """
     items = {item.volume: item for item in stored.items}
     for volume, space in spaces.items():
@@ -170,7 +171,7 @@ def with_space(
             items[volume] = replace(items[volume], must_save=not items[volume].is_new)
     free = {}
     notes = []
-    refusals = []
+    shortages = []
     for id, name in dict(map(stored.target_of, stored.items)).items():
         here = [item for item in stored.items if item.target_id == id]
         outcomes = [spaces[item.volume] for item in here if item.volume in spaces]
@@ -181,10 +182,9 @@ def with_space(
         available = min(space.free_bytes for space in measured)
         needed = _size(here) - sum(space.size_bytes for space in measured)  # the data that is replaced makes room
         if needed > available:
-            refusals.append(f"{name} has {size_text(available)} free, and the data needs {size_text(needed)}")
-        free[id] = available - max(0, needed)
-    if refusals:
-        raise RefusedError("\n".join(refusals))
+            shortages.append(f"{name} has {size_text(available)} free, and the data needs {size_text(needed)}")
+        free[id] = max(0, available - max(0, needed))
+    notes += plans.waived(shortages, stored.transfer, ignore_space=ignore_space)
     return stored.with_items(items.values()), free, notes
 
 

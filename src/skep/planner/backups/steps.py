@@ -46,7 +46,7 @@ from skep.planner.backups.observation import (
     names_of,
     stopped_services,
 )
-from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES, new_job, set_of
+from skep.planner.backups.orders import BACKUPS, ON_REPOSITORY, RESTORES, new_job, saves_draft, set_of
 from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, failure_advice
 from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy
 from skep.planner.explain.object_problems import listing
@@ -75,9 +75,9 @@ UP_S = 3.0
 _STEP_NAMES = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
     TransferKind.MOVE: (
-        "measure save read-back keep first-backup first-restore wait stop backup restore pin start confirm tidy"
+        "measure save read-back first-backup first-restore wait stop backup restore pin start confirm tidy"
     ),
-    TransferKind.RESTORE: "lock read wait stop measure save read-back keep restore pin start tidy",
+    TransferKind.RESTORE: "lock read wait stop measure save read-back restore pin start tidy",
 }
 """The steps of each kind, which `TransferStep` explains. A first pass before the stop keeps the outage short."""
 
@@ -148,7 +148,7 @@ PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STA
 def needs_observation(stored: StoredTransfer) -> bool:
     """Whether the present step depends on the volume's users, nodes or pins."""
     return stored.transfer.step not in (
-        *EXCLUSIVE,
+        *ON_REPOSITORY,
         TransferStep.QUEUED,
         TransferStep.MEASURE,
         TransferStep.MARK,
@@ -181,7 +181,7 @@ def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     """Enter the next step that has work. The jobs of the present one become `spent`, so the driver removes them."""
     step, *rest = stored.steps or (TransferStep.DONE,)
     stored = replace(
-        _with_view(stored, step=step),
+        _with_view(stored, step=step, lock=""),
         steps=tuple(rest),
         since_s=now_s,
         queued=_queued_in(step, stored),
@@ -602,6 +602,8 @@ def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         if state and state.outcome:  # one outcome in each decision
             stored = _with_spent(stored, job, has_ended=not state.may_run)
             return _after_outcome(stored, job, state.outcome, facts.now_s)
+    if stored.transfer.lock and any(state and state.done_bytes for state in facts.jobs.values()):
+        return _with_view(stored, lock="")  # a job copies, so it has got past the lock
     return _watch_jobs(stored, facts) if stored.jobs else _launch_jobs(stored, facts)
 
 
@@ -646,7 +648,7 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     if step in RESTORES and (reads := _missing_reads(stored)):
         return _next_step(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
     if 0 < stored.retry_s - facts.now_s <= RETRY_S:  # a later time means that the clock was set back
-        return Wait(f"{stored.transfer.message}: about to try again")
+        return Wait(f"{stored.transfer.message}: {stored.transfer.lock or 'about to try again'}")
     must_be_free: Sequence[TransferItem] = stored.items
     if step is TransferStep.UNDO:
         # The volumes that are free go first: a dead node must not keep the others from their data.
@@ -655,10 +657,10 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     uses_target = step in RESTORES or step is TransferStep.SAVE
     if uses_target and (wait := _wait_for_writer(stored, facts, must_be_free)):
         return wait
-    takes_lock = step in BACKUPS or step in EXCLUSIVE
+    takes_lock = step in BACKUPS or step in ON_REPOSITORY
     if takes_lock and (conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created)):
         return Wait(conflict)
-    return _with_new_jobs(stored, pending[:1] if step in EXCLUSIVE else pending)
+    return _with_new_jobs(stored, pending[:1] if step in ON_REPOSITORY else pending)
 
 
 def _missing_reads(stored: StoredTransfer) -> list[TransferStep]:
@@ -677,7 +679,8 @@ def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Sto
     if step in RESTORES:
         for item in items:
             stored = _with_item(stored, item.volume, fill="partial")
-    leaves_drafts = step in BACKUPS and not set_of(stored)  # retention removes the unused parts of a set
+    takes_draft = saves_draft(stored) if step is TransferStep.SAVE else step in BACKUPS
+    leaves_drafts = takes_draft and not set_of(stored)  # retention removes the unused parts of a set
     return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or leaves_drafts)
 
 
@@ -687,6 +690,8 @@ def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
     states = (facts.jobs.get(job.name) for job in stored.jobs)
     troubled = next((state for state in states if state and state.detail), None)
     if troubled is None:
+        if stored.transfer.lock:
+            message = f"{message}: {stored.transfer.lock}"
         return Wait(message, STALL_S)
     gives_up_early = bool(stored.deadline_s) or stored.transfer.step is TransferStep.TIDY
     return Wait(f"{message}: {troubled.detail}", STUCK_S if troubled.has_started and gives_up_early else STALL_S)
@@ -753,6 +758,8 @@ def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransf
         stored = _with_item(stored, job.volume, is_read=True)
     elif job.step is TransferStep.READ_BACK:
         stored = _with_item(stored, job.volume, is_read_back=True)
+        if job.volume == stored.items[0].volume and not saves_draft(stored):
+            stored = _with_view(stored, saved_snapshot=job.snapshot)
     return replace(stored, has_repository=True)
 
 
@@ -765,10 +772,11 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
     if cause is Cause.INCOMPLETE and step is TransferStep.FIRST_BACKUP:
         # Files come and go while the services run, and this pass only saves time.
         return _with_item(stored, job.volume, is_done=True)
-    could_run_elsewhere = step in EXCLUSIVE and bool(job.node) and stored.on_swarm  # these steps need no volume
+    could_run_elsewhere = step in ON_REPOSITORY and bool(job.node) and stored.on_swarm  # these steps need no volume
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and could_run_elsewhere:
         return replace(stored, is_anywhere=True)
     if _should_retry(stored, job, cause, now_s):
+        stored = _with_view(stored, lock=failure.message if cause is Cause.LOCKED else "")
         return replace(stored, retry_s=now_s + RETRY_S)
     if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.READ_ONLY):
         stored = replace(stored, has_drafts=False)  # TIDY would fail too, and the next backup discards the drafts

@@ -21,6 +21,7 @@ from skep.model.spec import Key, Kind
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
+from skep.planner.backups.clocks import is_future
 from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import CORRECTION_S
 
@@ -229,29 +230,35 @@ def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequ
 
 
 def has_gone_back(
-    record: UpkeepRecord, covered: CoveredVolume, documents: Sequence[StoredTransfers], backups_s: Sequence[float]
+    record: UpkeepRecord,
+    covered: CoveredVolume,
+    documents: Sequence[StoredTransfers],
+    backups_s: Sequence[float],
+    now_s: float,
 ) -> bool:
     """Whether the store has gone back in time: the repository has a later backup of the volume that it does not know.
 
     `documents` are those of the volume's cluster, and `backups_s` are the times of the volume's backups in the
     repository. A backup that has failed may have been confirmed all the same, so each stored draft counts as known.
+    A backup from the future proves nothing: it would hold the retention anew after each backup.
     """
     good = next((document.last_good for document in documents if document.volume == covered.volume), None)
     transfers = (stored for document in documents for stored in document.transfers)
     copies = (stored for stored in transfers if stored.transfer.kind is not TransferKind.RESTORE)
     known = {item.snapshot_s for stored in copies for item in stored.items}
     since_s = max(record.restored_s, good.snapshot_s if good else covered.changed_s)
-    return any(time_s > since_s and time_s not in known for time_s in backups_s)
+    return any(time_s > since_s and time_s not in known for time_s in backups_s if not is_future(time_s, now_s))
 
 
 def has_unknown_sets(
-    record: UpkeepRecord, covered: CoveredStack, document: StoredStackTransfers, sets: Sequence[BackupSet]
+    record: UpkeepRecord, covered: CoveredStack, document: StoredStackTransfers, sets: Sequence[BackupSet], now_s: float
 ) -> bool:
     """Whether the repository has a later backup of the stack that the store does not know, as in `has_gone_back`."""
     good = document.last_good
     known = {stored.transfer.set_id for stored in document.transfers}
     since_s = max(record.restored_s, good.ended_s if good else covered.changed_s)
-    return any(backup.time_s > since_s and backup.id not in known for backup in sets)
+    past = (backup for backup in sets if not is_future(backup.time_s, now_s))
+    return any(backup.time_s > since_s and backup.id not in known for backup in past)
 
 
 def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) -> UpkeepRecord:

@@ -4,8 +4,9 @@ A rebuild, `skep install --restore`, brings an installation's data back to a new
 of a *set*, which is one backup of a whole stack, or of a single volume's snapshot.
 """
 
+import math
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet
@@ -18,6 +19,7 @@ from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
 from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on
+from skep.planner.backups.clocks import future_text, is_future
 from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
@@ -98,6 +100,7 @@ class RebuildFacts:
     holders: the nodes of the volumes that exist. `partial` are those of incomplete copies, or of bare pins.
     begun: the earlier choices whose restores may have started. They stay, unless `at_s` chooses anew.
     at_s: backups after this wall time do not count, unless it is 0.
+    now_s: the wall time. A later backup is taken only with `at_s`.
     """
 
     cluster: str
@@ -109,6 +112,7 @@ class RebuildFacts:
     partial: Mapping[str, Collection[str]]
     begun: Sequence[Fill] = ()
     at_s: float = 0.0
+    now_s: float = math.inf
 
 
 def choose_fills(findings: RebuildFacts) -> list[Fill]:
@@ -116,6 +120,7 @@ def choose_fills(findings: RebuildFacts) -> list[Fill]:
     sources = {cover.volume: _choose_backup(findings, cover.volume) for cover in findings.missing}
     found = {volume: source for volume, source in sources.items() if source}
     nodes, faults = _places(findings, found)
+    faults += _future_faults(findings, found.values())
     if lacking := sources.keys() - found:
         faults += [_no_backup(findings, cover) for cover in findings.missing if cover.volume in lacking]
         faults.append(without_data(lacking))
@@ -126,6 +131,17 @@ def choose_fills(findings: RebuildFacts) -> list[Fill]:
         replace(fill, nodes={volume: nodes[volume] for volume in found if found[volume].id == id})
         for id, fill in by_backup.items()
     ]
+
+
+def _future_faults(findings: RebuildFacts, fills: Iterable[Fill]) -> Iterator[str]:
+    """Refuse each backup from the future that no user has chosen, now or in an earlier run."""
+    begun = {fill.id for fill in findings.begun}
+    for fill in fills:
+        if not findings.at_s and fill.id not in begun and is_future(fill.time_s, findings.now_s):
+            yield (
+                f"{future_text(f'stack {fill.stack}', fill.time_s, findings.now_s)}. Add --at {time_text(fill.time_s)} "
+                f"for that one, or --at {time_text(findings.now_s)} to leave it out"
+            )
 
 
 def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) -> None:

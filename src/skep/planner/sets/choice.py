@@ -4,11 +4,14 @@ A set is *whole* if skep can read its seal and none of its parts is missing. Its
 took it: a rebuilt cluster keeps its name, and gets a new origin.
 """
 
-from skep.model.backup_sets import BackupSet
+from dataclasses import replace
+
+from skep.model.backup_sets import BackupSet, SetReason
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot
 from skep.model.sizes import size_text
+from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.reports import ID_SHOWN
 
 
@@ -62,6 +65,37 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
         f"{size_text(chosen.size_bytes)}. To take it, run {_command(last, is_rebuild=is_rebuild)}"
         for origin, last in last_by_origin.items()
         if origin not in (chosen.origin, listing.origin)
+    ]
+
+
+def require_past(listing: Listing, newest: BackupSet, now_s: float) -> None:
+    """Raise RefusedError if the newest set is from the future. Only a user can tell which clock is wrong."""
+    if is_future(newest.time_s, now_s):
+        own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
+        whole = [backup for backup in own if backup.is_whole]
+        raise future_refusal(f"stack {newest.stack}", whole, now_s, f"skep stack backups {newest.stack}")
+
+
+def for_drill(listing: Listing, last_set_id: str, now_s: float) -> Listing:
+    """Leave the sets from the future out of a drill's listing, unless there are no others.
+
+    A schedule cannot ask which clock is wrong. The set that skep has taken last is the newest whatever its date.
+    """
+    sets = tuple(backup for backup in listing.sets if backup.id == last_set_id or not is_future(backup.time_s, now_s))
+    return replace(listing, sets=sets or listing.sets)
+
+
+def unscheduled_notes(listing: Listing, newest: BackupSet) -> list[str]:
+    """Name the last scheduled set if the newest is another: users take one by hand just after an accident."""
+    own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
+    scheduled = [backup for backup in own if backup.is_whole and backup.reason is SetReason.SCHEDULE]
+    if newest.reason is SetReason.SCHEDULE or not scheduled:
+        return []
+    how = "by hand" if newest.reason is SetReason.MANUAL else "before a release"
+    last = scheduled[-1]
+    return [
+        f"this set was taken {how}. For the last scheduled one, of {time_text(last.time_s)}, add --at "
+        f"{last.id[:ID_SHOWN]}"
     ]
 
 

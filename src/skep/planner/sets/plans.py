@@ -95,6 +95,7 @@ def volumes_request(
         stop_s=stack.policy.stop_deadline_s,
         no_save=request.no_save or bool(request.fill),
         source_stack=request.source_stack,
+        ignore_space=request.ignore_space,
     )
 
 

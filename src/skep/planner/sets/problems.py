@@ -11,6 +11,7 @@ from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecor
 from skep.model.spec import Kind
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeView
+from skep.planner.backups.clocks import is_future, last_past_s
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.problems import SHOWN_S
@@ -61,12 +62,17 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
-        is_mended = any(kind is not DRILL or success.set_s >= transfer.set_s for success in passed)
+        is_mended = any(kind is not DRILL or _is_as_new(success, transfer) for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
         elif transfer.state is TransferState.FAILED and not is_mended:
             found.append(transfer)
     return found
+
+
+def _is_as_new(success: StackTransfer, failure: StackTransfer) -> bool:
+    """Whether a drill has read the set of a failed drill, or a newer one. A set from the future is no newer."""
+    return success.set_s >= failure.set_s or is_future(failure.set_s, success.ended_s)
 
 
 def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
@@ -75,8 +81,11 @@ def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: Sche
     Due times during the last success were skipped for it, so they do not count.
     """
     last = record.last_proof if kind is DRILL else (record.last_good or record.lost_backup)
-    since_s = max(start.since_s, min(now_s, last.ended_s) if last else 0.0)
-    own = (transfer for transfer in record.transfers if transfer.kind is kind)
+    own = [transfer for transfer in record.transfers if transfer.kind is kind]
+    last_s = last.ended_s if last else 0.0
+    if is_future(last_s, now_s):  # it must not put the alert off, so the success before it counts
+        last_s = last_past_s((good.ended_s for good in own if good.state is TransferState.SUCCEEDED), now_s)
+    since_s = max(start.since_s, min(now_s, last_s))
     missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None or now_s - turn_s(record, kind, now_s) < PLANNING_S
     grace_s = LATE_MAX_S if is_catching_up else PLANNING_S

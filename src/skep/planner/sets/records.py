@@ -16,6 +16,7 @@ from skep.model.sets import (
     StoredStackTransfers,
 )
 from skep.model.transfers import Reservation, TransferState
+from skep.planner.backups.clocks import is_future
 
 KEPT = 5
 """Ended transfers of each kind and state that a stack's history keeps. Each step rewrites them all."""
@@ -72,7 +73,8 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
         is_older = proof and good and transfer.set_s < min(proof.set_s, good.set_s)
         return document if is_older else replace(document, last_proof=transfer)
     # A restore shows that its set is good too. After a rebuild, that is all that the store knows.
-    is_news = transfer.kind is StackTransferKind.BACKUP or good is None or good.set_s < transfer.set_s
+    is_newer = good is None or (good.set_s < transfer.set_s and not is_future(transfer.set_s, transfer.ended_s))
+    is_news = transfer.kind is StackTransferKind.BACKUP or is_newer
     return replace(document, last_good=transfer, lost_with="") if is_news else document
 
 

@@ -159,7 +159,7 @@ def _with_step(stored: StoredStackTransfer, step: StoredStep) -> StoredStackTran
 
 
 def _done(stored: StoredStackTransfer, step: StoredStep) -> StoredStackTransfer:
-    return _with_step(stored, replace(step, state="done"))
+    return _with_step(_with(stored, lock=""), replace(step, state="done"))
 
 
 def _warned(stored: StoredStackTransfer, warning: str) -> StoredStackTransfer:
@@ -301,7 +301,7 @@ def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredSt
 
 def _ended(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
     state = stored.outcome or TransferState.SUCCEEDED
-    return _with(stored, state=state, step=StackStep.DONE, message="", ended_s=now_s)
+    return _with(stored, state=state, step=StackStep.DONE, message="", lock="", ended_s=now_s)
 
 
 def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
@@ -454,10 +454,12 @@ def _watch_job(stored: StoredStackTransfer, step: StoredStep, facts: StackTransf
         return _after_failure(stored, step, job.outcome, facts)
     if job.outcome:
         return _after_success(stored, step, job.outcome, facts)
-    if step.state != "seen":
-        return _with_step(stored, replace(step, state="seen"))
+    is_past_lock = bool(stored.transfer.lock and job.done_bytes) and step.kind is StackStep.SAVE
+    if step.state != "seen" or is_past_lock:
+        return _with_step(_with(stored, lock="") if is_past_lock else stored, replace(step, state="seen"))
     limit_s = STALL_S if step.kind in RESTIC_STEPS else math.inf  # `app_outcomes.py` has the limits of the others
-    return Wait(f"{message}: {job.detail}" if job.detail else message, limit_s)
+    detail = job.detail or stored.transfer.lock
+    return Wait(f"{message}: {detail}" if detail else message, limit_s)
 
 
 def _after_success(
@@ -505,6 +507,6 @@ def _after_failure(
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind is StackStep.SEAL and step.node:
         return _with_step(stored, replace(retry, node=""))  # a seal reads no volume, so any node can write it
     if cause is Cause.LOCKED and step.kind in (StackStep.SAVE, StackStep.SEAL) and step.tries < LOCKED_TRIES:
-        return _with_step(stored, replace(retry, retry_s=facts.now_s + RETRY_S))
+        return _with_step(_with(stored, lock=failure.message), replace(retry, retry_s=facts.now_s + RETRY_S))
     context = f"{describe_step(stored, step)}: " if step.kind in RESTIC_STEPS else ""
     return _step_failed(stored, step, context + failure.message, facts)

@@ -91,7 +91,7 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
     if own and own.state is not TransferState.SUCCEEDED:
         return own
     last = record.last_good
-    if last is None or now_s - last.ended_s > FRESH_S:
+    if last is None or abs(now_s - last.ended_s) > FRESH_S:  # `abs`: a clock may have been ahead
         return None
     is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
     return last if is_inherited or (own and own.id == last.id) else None

@@ -461,6 +461,7 @@ export interface MoveBody {
   repository?: string;
   why?: string;
   node: string;
+  ignoreSpace?: boolean;
 }
 
 export interface NodeChangeView {
@@ -746,6 +747,7 @@ export interface RestoreBody {
   asName?: string | null;
   force?: boolean;
   noSave?: boolean;
+  ignoreSpace?: boolean;
 }
 
 export interface ResumeRoundBody {
@@ -1114,6 +1116,7 @@ export interface StackDrillBody {
   atSeconds?: number | null;
   setId?: string | null;
   node?: string | null;
+  ignoreSpace?: boolean;
 }
 
 export interface StackFileBody {
@@ -1178,6 +1181,7 @@ export interface StackRestoreBody {
   atSeconds?: number | null;
   setId?: string | null;
   node?: string | null;
+  ignoreSpace?: boolean;
   noSave?: boolean;
   sourceStack?: string | null;
 }
@@ -1243,6 +1247,7 @@ export interface StackTransfer {
   warning: string;
   undo: Array<string>;
   sourceStack: string;
+  lock: string;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
@@ -1313,6 +1318,7 @@ export interface Transfer {
   failedStep: TransferStep | null;
   warning: string;
   stack: string;
+  lock: string;
 }
 
 export interface TransferCancelBody {
