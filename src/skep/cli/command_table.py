@@ -383,6 +383,7 @@ IGNORE_SPACE = switch("ignore_space", "--ignore-space", help="Go ahead even if t
 REPLACES = (
     switch("confirmed", "--yes", "--force", help="Replace data without asking."),
     switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back."),
+    switch("any_version", "--any-version", help="Restore a database's files of another or an unknown major version."),
 )
 COPY_TIMEOUT = option(
     "timeout_s",
@@ -550,6 +551,7 @@ COMMANDS = (
             switch("restore", "--restore", help="Found a Swarm, and bring the data back before the stacks start."),
             option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
+            switch("any_version", "--any-version", help="With --restore: take a database's files of any version."),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
             NO_BACKUP,
         ],

@@ -146,7 +146,7 @@ def sets(found: Sequence[View]) -> Table:
             str(view["revision"] or ""),
             view["reason"],
             proof_text(view) if view["proof"] else "",
-            ", ".join(part["volume"] + (" (dump)" if part["service"] else "") for part in view["parts"]),
+            ", ".join(part["volume"] + (" (dump)" if part["service"] else " (files)") for part in view["parts"]),
         )
         for view in found
     )

@@ -95,6 +95,7 @@ class Snapshot:
     origin: the ID of its Swarm or plain Engine, which a rebuilt cluster does not have.
     added_bytes: what this pass added to the repository, after compression.
     repository: set only where the snapshots of several are compared.
+    image: that of the database whose files it holds. Empty for other data, and if it was not recorded.
     manual_on: as in `Confirm`.
     """
 
@@ -108,6 +109,7 @@ class Snapshot:
     added_bytes: int = 0
     repository: str = ""
     part_of: SetName | None = None
+    image: str = ""
     manual_on: str = ""
 
     @property
@@ -138,6 +140,7 @@ class Backup:
     dump_of: in a set, `volume` is a scratch volume with the dump that stands for this one.
     is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
         which would wait for every lock of the repository.
+    image: that of the database which has written the files, if any.
     """
 
     volume: str
@@ -145,6 +148,7 @@ class Backup:
     part_of: SetName | None = None
     dump_of: str = ""
     is_replaced: bool = False
+    image: str = ""
 
 
 @dataclass(frozen=True, slots=True)

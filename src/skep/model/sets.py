@@ -72,10 +72,12 @@ class StackTransferRequest:
     force: a restore may replace data, and a backup may risk a full disk.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
     ignore_space: go ahead even if the data may not fit on its node.
+    any_version: a restore takes a database's files even if its image may be unable to read them.
     fill: a rebuild restores only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
     never_stops: a backup is refused if it would stop a service.
+    gives_way: as in `StackTransfer`.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     source_stack: a restore reads the sets of this other stack.
@@ -99,6 +101,8 @@ class StackTransferRequest:
     id: str = ""
     never_stops: bool = False
     source_stack: str = ""
+    any_version: bool = False
+    gives_way: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +112,7 @@ class StackPartView:
     `service` is set if the part is that service's dump. `savedSnapshot` has the data that a restore overwrote.
     `recipe`, such as `postgres/1`, is set if the dump is made by `x-skep.database` and not by a user's command.
     `contents` is what a restore or drill has found in a dump that skep's own commands have loaded.
+    `image` is that of the service when it was dumped.
     """
 
     volume: str
@@ -118,6 +123,7 @@ class StackPartView:
     node_id: str = ""
     recipe: str = ""
     contents: Contents | None = None
+    image: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +134,8 @@ class StackTransfer:
     `services` were stopped for `outageSeconds`. `restoreSeconds` is how long a restore or drill took to have the data
     back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
     `undo` has the commands that take a restore back. `sourceStack` is set if a restore reads another stack's set.
-    The other fields are those of a volume's transfer.
+    `givesWay` marks the drill that skep starts for the first set of a recipe or image: a deploy or another transfer
+    ends it as skipped. The other fields are those of a volume's transfer.
     """
 
     id: str
@@ -161,6 +168,7 @@ class StackTransfer:
     undo: tuple[str, ...] = ()
     source_stack: str = ""
     lock: str = ""
+    gives_way: bool = False
 
     @property
     def is_active(self) -> bool:

@@ -102,6 +102,7 @@ class TransferRequest:
     force: a restore may replace data.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
     ignore_space: go ahead even if the data may not fit on its node.
+    any_version: a restore takes a database's files even if its image may be unable to read them.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     """
@@ -122,6 +123,7 @@ class TransferRequest:
     id: str = ""
     no_save: bool = False
     ignore_space: bool = False
+    any_version: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,6 +290,7 @@ class TransferItem:
         write. It ends as `pinned` once the pin names the copy, or as `undone` once the saved data is back.
     is_done: the present step has nothing more to do for it.
     awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
+    image: that of the database which has written the volume, if any. Its snapshots record that.
 
     The other fields are for the volumes of a stack:
 
@@ -324,6 +327,7 @@ class TransferItem:
     has_fallback: bool = False
     awaits: str = ""
     source: str = ""
+    image: str = ""
 
     @property
     def loads_in_place(self) -> bool:

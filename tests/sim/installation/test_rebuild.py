@@ -179,6 +179,23 @@ def test_the_data_is_back_before_the_services_and_only_once(admin: Admin, saved,
     assert admin.get("/v1/urls?service=shop_files")[0]["state"] == "answering"
 
 
+def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) -> None:
+    """The seal has the image of the shop's files. The wiki's snapshot has none, like those of earlier versions."""
+    for engine in admin.engines:
+        engine.images["postgres:18"] = f"sha256:{'8' * 64}"
+    admin.write_shop(image="postgres:18", volumes=["uploads:/var/lib/postgresql"])
+    admin.write("wiki", top={"volumes": {"pages": BACKUP}}, web=WEB | {"volumes": ["pages:/var/lib/mysql"]})
+    with pytest.raises(
+        CommandError, match=r"(?s)shop_uploads: it runs postgres:18.*wiki_pages.*does not say.*--any-version"
+    ):
+        admin.rebuild()
+    assert not admin.rows()
+    rebuilder = Rebuilder(admin.settings, admin.read(), Terminal(is_confirmed=True), any_version=True)
+    rebuilder.deliver(admin, lambda: None)
+    assert admin.rows() == BACK
+    assert "Warning: shop_files may start empty" in "".join(capsys.readouterr())
+
+
 def rename_cluster(admin: Admin) -> None:
     snapshots = admin.restic.repository.snapshots
     snapshots[:] = [replace(snapshot, hostname="other") for snapshot in snapshots]

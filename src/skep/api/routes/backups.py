@@ -61,8 +61,9 @@ class RestoreBody(_TransferBody):
 
     atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
     node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. noSave:
-    take no snapshot of that data, which gives up the way back. ignoreSpace: go ahead even if the data may not fit. The
-    other fields are as for a backup.
+    take no snapshot of that data, which gives up the way back. ignoreSpace: go ahead even if the data may not fit.
+    anyVersion: restore a database's files even if its image may be unable to read them. The other fields are as for a
+    backup.
     """
 
     kind = TransferKind.RESTORE
@@ -74,12 +75,13 @@ class RestoreBody(_TransferBody):
     force: bool = False
     no_save: bool = False
     ignore_space: bool = False
+    any_version: bool = False
 
     def to_request(self, volume: str, request: Request) -> TransferRequest:
         if self.at_s and self.snapshot:
             raise InvalidError([Fault("cannot be combined with atSeconds", "snapshot")])
         chosen = replace(super().to_request(volume, request), at_s=self.at_s or 0.0, snapshot=self.snapshot or "")
-        chosen = replace(chosen, ignore_space=self.ignore_space)
+        chosen = replace(chosen, ignore_space=self.ignore_space, any_version=self.any_version)
         return replace(chosen, node=self.node or "", as_name=self.as_name or "", force=self.force, no_save=self.no_save)
 
 

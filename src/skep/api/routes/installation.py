@@ -61,13 +61,15 @@ class RebuildBody(Body):
 
     `files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored.
 
-    Backups after the wall time `atSeconds` do not count.
+    Backups after the wall time `atSeconds` do not count. `anyVersion` restores a database's files even if its image may
+    be unable to read them.
     """
 
     files: list[FileBody]
     stacks: list[str]
     start_empty: list[str] = Field(default_factory=list)
     at_s: Annotated[float, Field(ge=1, le=TIME_S_MAX)] | None = None
+    any_version: bool = False
 
 
 def installation_router(feature: InstallationFeature | None, pause: PauseFeature, parser: FileParser) -> APIRouter:
@@ -138,7 +140,9 @@ def _add_rebuild_routes(
         rebuilds = installed().rebuilds
         files = await parser.read([(file.name, file.text) for file in body.files])
         stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
-        return await rebuilds.prepare(stacks, body.stacks, body.start_empty, body.at_s or 0.0)
+        return await rebuilds.prepare(
+            stacks, body.stacks, body.start_empty, body.at_s or 0.0, any_version=body.any_version
+        )
 
     @router.post("/rebuild/finish", response_model=response_schema(RebuildView), operation_id="finish_rebuild")
     async def finish() -> RebuildView:

@@ -73,17 +73,20 @@ class StackRestoreBody(StackDrillBody):
 
     node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
     snapshot of that data, which gives up the way back. sourceStack: read the sets of this other stack, which may have
-    been removed, and match the volumes by their keys. The other fields are as for a drill.
+    been removed, and match the volumes by their keys. anyVersion: restore a database's files even if its
+    image may be unable to read them. The other fields are as for a drill.
     """
 
     kind = StackTransferKind.RESTORE
 
     no_save: bool = False
     source_stack: Name | None = None
+    any_version: bool = False
 
     def to_request(self, stack: str, request: Request) -> StackTransferRequest:
         source = "" if self.source_stack == stack else self.source_stack
-        return replace(super().to_request(stack, request), no_save=self.no_save, source_stack=source or "")
+        common = super().to_request(stack, request)
+        return replace(common, no_save=self.no_save, source_stack=source or "", any_version=self.any_version)
 
 
 class StackCancelBody(Body):

@@ -35,6 +35,7 @@ def restore(
     as_name: str | None,
     confirmed: bool,
     no_save: bool,
+    any_version: bool,
     **options: Any,
 ) -> None:
     """Restore a volume from a backup.
@@ -55,6 +56,8 @@ def restore(
     fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed}
     if no_save:
         fields["noSave"] = True
+    if any_version:
+        fields["anyVersion"] = True
     _transfer(client, name, "restore", fields, **options)
 
 

@@ -37,6 +37,7 @@ def install(
     at_s: float | None,
     empty: Sequence[str],
     no_backup: bool,
+    any_version: bool,
     **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
@@ -63,10 +64,12 @@ def install(
     allowed = Consent(**consent)
     if (empty or at_s) and not allowed.restore:
         raise CommandError(f"{'--at' if at_s else '--start-empty'} needs --restore")
+    if any_version and not allowed.restore:
+        raise CommandError("--any-version needs --restore")
     secrets = Secrets.unlock(folder)
     settings, stacks = _read(folder, secrets)
     handover = _handover(secrets, settings, allowed)
-    rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
+    rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
     wheels = wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)

@@ -40,6 +40,7 @@ def restore(
     confirmed: bool,
     no_save: bool,
     source_stack: str | None,
+    any_version: bool,
     form: str,
     **options: Any,
 ) -> None:
@@ -61,6 +62,8 @@ def restore(
     fields = {**_source(at), "node": node, "force": confirmed, "noSave": no_save}
     if source_stack:  # an older server refuses the field
         fields["sourceStack"] = source_stack.removeprefix("stack/")
+    if any_version:
+        fields["anyVersion"] = True
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
 
 

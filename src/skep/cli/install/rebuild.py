@@ -46,7 +46,10 @@ class Rebuilder:
         console: Console,
         empty: Collection[str] = (),
         at_s: float | None = None,
+        *,
+        any_version: bool = False,
     ) -> None:
+        self._any_version = any_version
         self._at_s = at_s
         self._settings = settings
         self._stacks = stacks
@@ -150,6 +153,7 @@ class Rebuilder:
             "stacks": sorted(stacks),
             "startEmpty": self._empty,
             "atSeconds": self._at_s,
+            **({"anyVersion": True} if self._any_version else {}),
         }
         self._console.progress("", "looking for the volumes and their backups")
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))

@@ -27,6 +27,7 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
+from skep.planner.backups.database_files import upgrade_notes
 from skep.planner.backups.policy_checks import ClusterFacts, access_fault, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.policy_checks import (
@@ -232,6 +233,7 @@ class VolumeChecks:
         sets = await self.pins.set_policies(cluster.name)
         others = {volume: owner for volume, (owner, _) in sets.items() if volume in volumes and owner != stack}
         return (
+            *upgrade_notes(before, specs),
             *policy_notes(volumes, before, after, now_s, members),
             *(displaced_notes(others, after, await self.pins.stored(cluster.name)) if others else ()),
             *(joining_notes(new, before) if new else ()),

@@ -13,4 +13,6 @@ and carries out the decisions:
 
 A due time is stored with its outcome before anything is created for it, so a crash or a new leader neither repeats nor
 loses it. Only a checkup, which can safely be repeated, is stored afterwards.
+
+`first_drills.py` has no schedule: it starts a drill as soon as a set of a new recipe or image exists.
 """

@@ -1,7 +1,7 @@
 """Takes the requests for backups, restores and moves. A transfer is stored here, and `driver.py` carries it out."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -29,7 +29,7 @@ from skep.model.transfers import (
     VolumeHistoryView,
 )
 from skep.model.volumes import is_local
-from skep.planner.backups import plans, steps
+from skep.planner.backups import database_files, plans, steps
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
@@ -134,12 +134,34 @@ class Transfers:
         read = [*map(_readable, found)]
         is_stopped = bool(observed.users) and not any(user.is_wanted for user in observed.users)
         stored, snapshot_notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
+        stored, version_notes = await self._check_versions(stored, request, read)
         stored, space_notes = plans.with_space(stored, (), spaces, ignore_space=request.ignore_space)
         plans.require_whole(stored)
         will_save = not request.no_save and any(item.must_save for item in stored.items)
         if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
-        return stored, [*unread_notes, *snapshot_notes, *space_notes]
+        return stored, [*unread_notes, *snapshot_notes, *version_notes, *space_notes]
+
+    async def _check_versions(
+        self, stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]]
+    ) -> tuple[StoredTransfer, list[str]]:
+        """Refuse a database's files that its image may not read. With `any_version`, they only get warnings."""
+        cluster = stored.transfer.cluster
+        specs = await self._cluster_volumes.specs(cluster)
+        warnings = []
+        for item, listings in zip(stored.items, read, strict=True):
+            spec = database_files.database_of(item.volume, specs)
+            if spec is None or not item.snapshot:
+                continue
+            live = {spec.name: item.image or spec.image}
+            for mismatch in database_files.snapshot_mismatches(
+                item.volume, item.snapshot, listings.values(), specs, live
+            ):
+                if not request.any_version:
+                    raise RefusedError(database_files.refusal_of(mismatch, cluster, listings))
+                warnings.append(mismatch.text)
+        warning = "; ".join(filter(None, (*warnings, stored.transfer.warning)))
+        return replace(stored, transfer=replace(stored.transfer, warning=warning)), warnings
 
     async def _policy(self, cluster: str, volume: str) -> BackupPolicy | None:
         return (await self._cluster_volumes.pins.policies(cluster, await self._cluster_volumes.specs(cluster))).get(

@@ -1,5 +1,6 @@
 """Builds the parts that back up, restore and drill whole stacks."""
 
+from skep.controller.automation.first_drills import FirstDrills
 from skep.controller.automation.set_schedules import SetSchedules
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
@@ -32,6 +33,7 @@ class SetFeature(Feature):
         self._driver = StackTransferDriver(plans, app_jobs, scratch, core.event_log, clock, supervisor)
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
+        self._first_drills = FirstDrills(plans, self.transfers, core.maintenance_holds, supervisor)
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 
     async def begin(self, *, is_restored: bool) -> None:
@@ -40,4 +42,5 @@ class SetFeature(Feature):
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start("stack transfers", self._driver.run)
         supervisor.start("scratch volumes", self._sweeps.run)
+        supervisor.start("first drills", self._first_drills.run)
         self._scheduler.start()

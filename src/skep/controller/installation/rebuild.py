@@ -77,12 +77,19 @@ class Rebuilds:
         await self.documents.change(self.cluster, lambda stored: stored or Rebuild())
 
     async def prepare(
-        self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str], at_s: float
+        self,
+        stacks: Sequence[StackSpec],
+        only: Collection[str],
+        empty: Collection[str],
+        at_s: float,
+        *,
+        any_version: bool = False,
     ) -> RebuildView:
         """Choose the backups for the stacks in `only`, which their deploys then restore. Volumes in `empty` get none.
 
         Backups after `at_s` do not count, unless that is 0. Raises RefusedError, and stores nothing, unless each volume
-        with a policy exists or has a backup and a node.
+        with a policy exists or has a backup and a node. A database's files must also suit its image, or need
+        `any_version`.
         """
         workloads = [workload for stack in stacks for workload in workloads_of(stack, self.cluster)]
         covers = plans.covers_of(stacks, workloads)
@@ -96,6 +103,8 @@ class Rebuilds:
             sets = await self._restored_by_hand(findings, set(only) - {fill.stack for fill in fills if fill.backup})
             sets += (fill.backup for fill in fills if fill.backup)
             images = await self._images(sets, [spec for spec in workloads if origin_of(spec).stack in only])
+            pinned = {f"{stack}_{one.service}": one.image for stack, chosen in images.pinned.items() for one in chosen}
+            risks = plans.check_versions(fills, findings, pinned, any_version=any_version)
             await self._allow_empty_start({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
             await self._pin_found(findings)
             # The choices for the other stacks stay as an earlier call has made them.
@@ -105,7 +114,8 @@ class Rebuilds:
         addresses = [name for node in findings.nodes for name in (node.addr, node.hostname)]
         repositories = [*self.restic.repositories.values()]
         covered = {cover.volume for cover in covers}
-        warnings = (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, findings))
+        doubts = (text for fill in fills for text in plans.fill_warnings(fill, findings))
+        warnings = (f"Warning: {text}" for text in (*risks, *doubts))
         return RebuildView(
             tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
             tuple(map(str, gaps(ClusterContents(stacks, workloads, repositories, addresses, covered, images.unknown)))),

@@ -12,7 +12,7 @@ from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
+from skep.controller.repository.stack_history import current_deploy, is_deploy_open, since_deletion, stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.volume_pins import Pins
@@ -126,6 +126,7 @@ class RebuildGate:
             fill=tuple(fill.nodes.items()),
             images=tuple((image.service, image.image) for image in current_deploy(document).images),
             id=id,
+            any_version=True,  # `Rebuilds.prepare` has compared the versions
         )
         active = self.sets.records.of(fill.stack).active
         return active or await self.sets.start(request, fill.backup)
@@ -137,13 +138,14 @@ class RebuildGate:
         is_partial = any(copy.node_id == node and not copy.is_whole for copy in record.old_copies)
         request = TransferRequest(TransferKind.RESTORE, volume, who, WHY, cluster, fill.repository, node)
         request = replace(request, snapshot=fill.id, force=is_partial or bool(record.damage), no_save=True, id=id)
+        request = replace(request, any_version=True)  # `Rebuilds.prepare` has compared the versions
         return record.active or await self.transfers.start(request)
 
     async def _wait_for_owner(self, document: SpecDocument, fill: Fill) -> Gated:
         """Wait for the other stack that restores a shared volume. Fail if that is not being deployed."""
         owner = await self.catalog.get(Key(Kind.STACK, fill.stack))
         volumes = ", ".join(fill.nodes)
-        if (owner and _is_deploying(owner)) or self._is_recent_deploy(document):
+        if (owner and is_deploy_open(owner)) or self._is_recent_deploy(document):
             return Gated(hold=f"waits for stack {fill.stack} to restore {volumes}")
         return Gated(failure=f"stack {fill.stack} has not restored {volumes}")
 
@@ -160,17 +162,12 @@ class RebuildGate:
         first = sorted(name for name in needs.get(stack, ()) if stack not in needs[name])
         if held := next((name for name in first if current_deploy(documents[name]).held), None):
             return Gated(failure=f"no service was started: it needs stack {held}, which has not come back")
-        for name in (name for name in first if _is_deploying(documents[name])):
+        for name in (name for name in first if is_deploy_open(documents[name])):
             workloads = await OwnedWorkloads(self.catalog).of(name)
             written = (workload.history[0].when_s for workload in workloads.values())
             if self.clock.wall_s() - max(written, default=self.clock.wall_s()) < START_S:
                 return Gated(hold=f"waits for stack {name} to come back")
         return Gated()
-
-
-def _is_deploying(document: SpecDocument) -> bool:
-    deploy = current_deploy(document)
-    return not (deploy.succeeded or deploy.failed or document.removed or document.paused or document.stopped)
 
 
 def _restoring(transfer: Transfer | StackTransfer) -> Gated:

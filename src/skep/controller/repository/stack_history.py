@@ -62,6 +62,12 @@ def successful(document: SpecDocument) -> list[Revision]:
     return [revision for revision in earlier if revision.deploy and revision.deploy.succeeded]
 
 
+def is_deploy_open(document: SpecDocument) -> bool:
+    """Whether the stack's newest deploy waits or is under way, and needs no user to go on."""
+    deploy = current_deploy(document)
+    return not (deploy.succeeded or deploy.failed or document.removed or document.paused or document.stopped)
+
+
 def running_revisions(document: SpecDocument) -> list[StackSpec]:
     """The specs that may be running. Until the newest deploy has succeeded, the last successful one comes first."""
     last = [] if current_deploy(document).succeeded else successful(document)[:1]

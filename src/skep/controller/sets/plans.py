@@ -5,6 +5,7 @@ start use the same code. A set is one backup of a stack, and each of its parts i
 """
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.cluster_volumes import ClusterVolumes
@@ -22,6 +23,8 @@ from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
+from skep.model.transfers import TransferItem
+from skep.planner.backups import database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
@@ -249,8 +252,10 @@ class StackTransferPlanner:
                 recorded = recorded_images([backup], [*stack.services.values()]).items()
                 images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
                 stored = replace(stored, request=replace(request, images=images))
+        items = plans.items_to_restore(request, stack, backup)
+        warnings = [*await self._check_versions(stored, observed, backup, items), *warnings]
         stored = plans.with_set(stored, backup, warnings)
-        volumes_request = plans.volumes_request(stored, stack, plans.items_to_restore(request, stack, backup))
+        volumes_request = plans.volumes_request(stored, stack, items)
         volumes_plan = await self.volumes.plan(volumes_request)
         if is_rebuild:
             plans.require_missing(volumes_plan.items)
@@ -267,6 +272,30 @@ class StackTransferPlanner:
         sources = other_stacks.source_notes(backup) if request.source_stack else ()
         notes = [*warnings, *sources, *plans.restore_notes(stored, stack), *space_notes]
         return stored, plans.plan_view(stored, volumes_plan.view, notes)
+
+    async def _check_versions(
+        self, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet, items: Sequence[TransferItem]
+    ) -> list[str]:
+        """Refuse a database's files that its image may not read. With `any_version`, return warnings instead."""
+        request = stored.request
+        assert request is not None
+        stack = observed.stack
+        images = {**observed.images, **{f"{stack.name}_{service}": image for service, image in request.images}}
+        files = (item.volume for item in items if not item.is_dump)
+        mismatches = [*database_files.set_mismatches(backup, files, [*stack.services.values()], images)]
+        if request.any_version or not mismatches:
+            return [mismatch.text for mismatch in mismatches]
+        repository = stored.transfer.repository
+        listing = await self.listing(observed, repository, backup.stack)
+        if isinstance(listing, JobFailure):
+            raise _listing_error(repository, listing)
+        sources = {part.volume: part.source for part in backup.parts}
+        into = stack.name if request.source_stack else ""
+        refusals = (
+            database_files.refusal_of(mismatch, backup.cluster, {repository: listing}, sources[mismatch.volume], into)
+            for mismatch in mismatches
+        )
+        raise RefusedError("\n".join(refusals))
 
     async def _plan_drill(
         self, request: StackTransferRequest, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet

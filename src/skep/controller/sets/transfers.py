@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.controller.repository.stack_history import current_deploy
+from skep.controller.repository.stack_history import current_deploy, is_deploy_open
 from skep.controller.sets.plans import Planned, StackTransferPlanner
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.durations import time_text
@@ -83,7 +83,7 @@ class StackTransfers:
         is_dry_run: bool = False,
     ) -> Planned:
         """Turn a request into a transfer that is ready to be stored, and its plan."""
-        self._require_idle(request.stack)
+        self._require_turn(request)
         if request.source_stack:
             repository = await self._planner.source_repository(request, observed.stack)
         else:
@@ -91,9 +91,28 @@ class StackTransfers:
         bare = plans.bare_transfer(request, observed.stack.cluster, repository, self._clock.wall_s())
         return await self._planner.prepare(bare, observed, known_set, is_dry_run=is_dry_run)
 
-    def _require_idle(self, stack: str) -> None:
-        if active := self.records.of(stack).active:
+    def _require_turn(self, request: StackTransferRequest) -> None:
+        """Raise RefusedError if the stack has an active transfer, unless that gives way to this request."""
+        active = self.records.of(request.stack).active
+        if active and (request.gives_way or not active.gives_way):
             raise RefusedError(busy_refusal(active))
+
+    async def _make_way(self, stack: str, to: str) -> None:
+        """End the stack's active transfer, if it gives way. `to` names the work that comes first."""
+        active = self.records.of(stack).active
+        if active is None or not active.gives_way:
+            return
+        ended: list[StackTransfer] = []  # stays empty if it has just ended by itself
+
+        def given_way(stored: StoredStackTransfer) -> StoredStackTransfer:
+            if stored.transfer.is_active:
+                stored = steps.given_way(stored, to, self._clock.wall_s())
+                ended.append(stored.transfer)
+            return stored
+
+        await self.records.change_transfer(active, given_way)
+        if ended:
+            await self._event_log.announce(str(Key(Kind.STACK, stack)), *event_of(ended[-1]))
 
     # --- Starting and cancelling
 
@@ -112,8 +131,14 @@ class StackTransfers:
             plans.require_consent(stored, plan)
             # Under this lock, no other transfer can take the volumes between the check and the write.
             async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
+                self._require_turn(request)
+                await self._make_way(request.stack, f"a {request.kind}")
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError, UnavailableError) as error:
+            if request.gives_way:  # no user is there to read the error
+                active = self.records.of(request.stack).active
+                why = "; ".join(str(error).splitlines())
+                return active or await self._record_unstarted(request, TransferState.FAILED, why)
             is_scheduled = bool(request.due_s)
             # The scheduler retries a backup that raises UnavailableError, so its due time must stay open.
             is_worth_retrying = isinstance(error, UnavailableError) and request.kind is BACKUP
@@ -198,8 +223,8 @@ class StackTransfers:
             if first := records.repeated(request, document):
                 earlier.append(first)
                 return document
-            if stored.transfer.is_active:
-                self._require_idle(request.stack)
+            if stored.transfer.is_active and (active := self.records.of(request.stack).active):
+                raise RefusedError(busy_refusal(active))
             if other := document.named(request.id):
                 raise RefusedError(f"{subject_of(other.transfer)} has the ID {request.id} already")
             id = new_id(request, [old.transfer.id for old in document.transfers], stored.transfer.created_s)
@@ -239,6 +264,8 @@ class StackTransfers:
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Hold a deploy of the stack while it would disturb a dump or a restore. The stack's reconciler asks here."""
         stack = document.key.name
+        if is_deploy_open(document):
+            await self._make_way(stack, "a deploy")
         is_rollback = bool(current_deploy(document).restores)
         active = (stored for stored in self.records.document(stack).transfers if stored.transfer.is_active)
         for stored in active:

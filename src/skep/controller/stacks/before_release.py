@@ -111,7 +111,7 @@ class ReleaseBackups:
 
     async def _wait_for_other(self, stack: str) -> str:
         """Describe the wait for another transfer of the stack's data, if there is one."""
-        if active := self.transfers.records.of(stack).active:
+        if (active := self.transfers.records.of(stack).active) and not active.gives_way:
             return f"{_BACKING_UP}: waiting for the stack's running {active.kind}"
         covered = (await self.policies.stacks()).get(stack)
         if not covered:

@@ -73,6 +73,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
+        action = replace(action, image=item.image)
     elif step in RESTORES:
         # With `--as` or `--stack`, the snapshot is of another volume than the one that is written. An UNDO's never is.
         other = transfer.volume if transfer.as_name else item.source

@@ -52,6 +52,7 @@ from skep.model.volumes import (
     without_pins,
 )
 from skep.planner.backups.clocks import future_refusal, is_future
+from skep.planner.backups.database_files import live_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
@@ -163,7 +164,8 @@ def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
         for mount in map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts")):
             if mount.get("Source") == volume:
                 labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
-    return TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
+    item = TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
+    return replace(item, image=writing_image(volume, survey.specs, live_images(survey.data.services)))
 
 
 def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:
@@ -332,6 +334,7 @@ def route_on_engines(
         advice = did_you_mean(volume, engine.volumes)
         raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
     item = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
+    item = replace(item, image=writing_image(volume, specs, {}))
     if request.kind is RESTORE:
         return TransferRoute((item,), engine.source, engine.name, on_swarm=False)
     return TransferRoute((item,), on_swarm=False)

@@ -11,7 +11,8 @@ from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import first_due_times_s, next_due_s
 from skep.model.volumes import Pin, VolumeSite, backup_policies
-from skep.planner.backups.members import unsuited
+from skep.planner.backups.database_files import file_notes
+from skep.planner.backups.members import Member, unsuited
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import writer_of
 from skep.planner.volumes.pins import pinned_by
@@ -148,6 +149,7 @@ def policy_notes(
             yield f"volume {volume} {change}. Its snapshots stay in repository {old[volume].policy.to}"
         elif new.get(volume) != old.get(volume):
             yield _backups_text(volume, new[volume], now_s)
+            yield from file_notes([Member(volume, new[volume].policy.while_)], after)
 
 
 def _backups_by_volume(specs: Sequence[WorkloadSpec]) -> dict[str, _VolumeBackups]:
@@ -188,8 +190,6 @@ def _backups_text(volume: str, backups: _VolumeBackups, now_s: float) -> str:
     if stops:
         limit = duration_text(policy.stop_deadline_s)
         outage = f"Each backup stops {listing(list(stops))} while it reads the volume again, for at most {limit}"
-    elif policy.while_ == "running":
-        outage += ", so a file that changes meanwhile may be saved half-written"
     return f"volume {volume} is backed up to {policy.to}, {when}. {outage}. {kept_text(policy.keep)}"
 
 

@@ -47,6 +47,11 @@ def set_tags(name: SetName) -> list[str]:
     return [_FORMAT_TAG + FORMAT, STACK_TAG + name.stack, SET_TAG + name.id]
 
 
+def image_tags(image: str) -> list[str]:
+    """The tag with which a snapshot of a database's files names the image that wrote them, if that is known."""
+    return [_IMAGE_TAG + _query(image=image)] if image else []
+
+
 def seal_tags(backup: BackupSet) -> list[str]:
     """The tags of a set's seal, which are its manifest. They name each volume, so a listing by volume finds it."""
     return [
@@ -115,7 +120,8 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
     sizes = sizes_of(object_at(entry, "summary"))
     cluster, origin = _cluster_and_origin(entry)
     found = Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
-    return replace(found, manual_on=_value(entry, MANUAL_TAG))
+    image = next((fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG)), "")
+    return replace(found, manual_on=_value(entry, MANUAL_TAG), image=image)
 
 
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:

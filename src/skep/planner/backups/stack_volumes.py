@@ -59,9 +59,11 @@ def is_unused(survey: VolumeSurvey, document: StoredTransfers, presence: VolumeP
 
 
 def with_homes(items: Iterable[TransferItem], survey: VolumeSurvey) -> tuple[TransferItem, ...]:
-    """Give the items their present nodes and their labels."""
+    """Give the items their present nodes, their labels, and the images of their databases."""
     pairs = ((item, plans.item_with_home(survey, item.volume)) for item in items)
-    return tuple(replace(item, home_id=now.home_id, home=now.home, labels=now.labels) for item, now in pairs)
+    return tuple(
+        replace(item, home_id=now.home_id, home=now.home, labels=now.labels, image=now.image) for item, now in pairs
+    )
 
 
 def with_targets(

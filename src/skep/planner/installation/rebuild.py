@@ -20,6 +20,7 @@ from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on
 from skep.planner.backups.clocks import future_text, is_future
+from skep.planner.backups.database_files import Mismatch, set_mismatches, snapshot_mismatches
 from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
@@ -152,6 +153,36 @@ def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) 
     chosen = {volume: fill.id for fill in fills for volume in fill.nodes}
     if cancels := sorted({cancel for volume, (id, cancel) in running.items() if chosen.get(volume, id) != id}):
         raise RefusedError(f"another backup is still being restored. Wait for it, or run {' and '.join(cancels)}")
+
+
+def check_versions(
+    fills: Sequence[Fill], findings: RebuildFacts, images: Mapping[str, str], *, any_version: bool
+) -> list[str]:
+    """Raise RefusedError for a database's files that its image may not read. With `any_version`, return warnings.
+
+    `images` has the digests that the services get from their sets, by name.
+    """
+    found = [(fill, mismatch) for fill in fills for mismatch in _mismatches(fill, findings, images)]
+    if found and not any_version:
+        raise RefusedError("\n".join(_version_refusal(mismatch, fill, findings) for fill, mismatch in found))
+    return [mismatch.text for _, mismatch in found]
+
+
+def _mismatches(fill: Fill, findings: RebuildFacts, images: Mapping[str, str]) -> Iterator[Mismatch]:
+    if fill.backup:
+        files = (part.volume for part in fill.backup.parts if part.volume in fill.nodes and not part.is_dump)
+        return set_mismatches(fill.backup, files, findings.workloads, images)
+    [volume] = fill.nodes
+    return snapshot_mismatches(volume, fill.id, findings.listings.values(), findings.workloads, images)
+
+
+def _version_refusal(mismatch: Mismatch, fill: Fill, findings: RebuildFacts) -> str:
+    """Word a mismatch, with the command that rebuilds from the last set with a dump of its volume."""
+    for backup in reversed(sets_of(findings.listings[fill.repository], findings.cluster, fill.stack)):
+        if backup.is_whole and any(part.volume == mismatch.volume and part.is_dump for part in backup.parts):
+            refusal = mismatch.refusal(backup.time_s, f"skep install --restore --at {time_text(backup.time_s)}")
+            return f"{refusal}. --at takes the other stacks back to that time too"
+    return mismatch.refusal()
 
 
 def _choose_backup(findings: RebuildFacts, volume: str) -> Fill | None:

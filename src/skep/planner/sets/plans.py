@@ -28,6 +28,7 @@ from skep.model.sets import (
 )
 from skep.model.sizes import size_text
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
+from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import why_closed
 from skep.planner.backups.reports import ID_SHOWN
@@ -62,6 +63,7 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
         why=request.why,
         release=request.release,
         due_s=request.due_s,
+        gives_way=request.gives_way,
         created_s=now_s,
         source_stack=request.source_stack,
     )
@@ -117,6 +119,9 @@ def with_parts_and_steps(
         )
         for item in items
     )
+    if backup:
+        images = {part.volume: backup.images.get(part.dumped_by, "") for part in backup.parts}
+        parts = tuple(replace(part, image=images.get(part.volume, "")) for part in parts)
     # A dump is loaded into a scratch volume first, unless the node has no real volume that a failed load could harm.
     items = [
         replace(item, scratch=scratch_name(stored.owner, f"data{number}"))
@@ -168,6 +173,7 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
     """What the set will lack, and what the backup waits for."""
     stack = observed.stack
     yield from _outsiders(stack)
+    yield from file_notes(stack.members, [*stack.services.values()])
     for member in (member for member in stack.members if member.dumped_by):
         name = stack.services[member.dumped_by].name
         if member.dumped_by in observed.stopped:

@@ -16,6 +16,7 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
+from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.dependency_order import dependants_of, graph_of
 from skep.planner.backups.members import Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
@@ -117,12 +118,14 @@ class PolicyEffects:
 
     stops: the services that each backup stops.
     unchecked: the services with commands whose file has no health check.
+    file_notes: the risks of the volumes that are read while in use, and the dumps that would save a stop.
     """
 
     policy: StackPolicy
     data: Membership
     stops: tuple[str, ...]
     unchecked: tuple[str, ...]
+    file_notes: tuple[str, ...]
 
 
 def policy_effects(
@@ -139,7 +142,7 @@ def policy_effects(
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     waited_for = (spec for spec in commanded if not origin_of(spec).options.database)  # a recipe has its own check
     unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
-    return PolicyEffects(contents.backup, data, tuple(sorted(stops)), unchecked)
+    return PolicyEffects(contents.backup, data, tuple(sorted(stops)), unchecked, tuple(file_notes(data.members, specs)))
 
 
 def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
@@ -160,8 +163,7 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
     for member in members:
         if member.dumped_by:
             yield f"the dump of {member.dumped_by} replaces volume {member.volume}, whose other files are not saved"
-        elif member.while_ == "running":
-            yield f"volume {member.volume} is read while in use, so a file that changes may be saved half-written"
+    yield from effects.file_notes
     yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in effects.data.outside)
     for name in effects.unchecked:
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"

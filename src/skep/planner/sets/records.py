@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from itertools import takewhile
 
 from skep.model.backup_sets import BackupSet
 from skep.model.sets import (
@@ -78,6 +79,33 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     return replace(document, last_good=transfer, lost_with="") if is_news else document
 
 
+def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
+    """By volume, its dump in the newest good set that has one. A set of a stopped database has none."""
+    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
+    good = [record.last_good, *(backup for backup in backups if backup.state is TransferState.SUCCEEDED)]
+    return {part.volume: part for backup in reversed(good) if backup for part in backup.parts if part.service}
+
+
+def undrilled_set(record: StackTransferRecord) -> StackTransfer | None:
+    """The last good backup, if it has a dump of a recipe or image that has not passed a drill, and has had none itself.
+
+    After a drill that failed or was cancelled, only the next set is due again.
+    """
+    good = record.last_good
+    if good is None or good.kind is not StackTransferKind.BACKUP:
+        return None
+    if _dump_sources(good) <= (_dump_sources(record.last_proof) if record.last_proof else set()):
+        return None
+    later = takewhile(lambda transfer: transfer.id != good.id, record.transfers)
+    drills = (drill for drill in later if drill.kind is StackTransferKind.DRILL and drill.set_id in ("", good.set_id))
+    untried = (TransferState.SKIPPED, TransferState.MISSED)
+    return good if all(drill.state in untried for drill in drills) else None
+
+
+def _dump_sources(transfer: StackTransfer) -> set[tuple[str, str, str]]:
+    return {(part.volume, part.recipe, part.image) for part in transfer.parts if part.recipe}
+
+
 def reservation_of(transfer: StackTransfer) -> Reservation:
     """The volumes and nodes that an active transfer needs for itself. A drill needs its nodes, and no volume."""
     volumes = tuple(part.volume for part in transfer.parts if transfer.kind is not StackTransferKind.DRILL)
@@ -93,7 +121,12 @@ def listed_set(backup: BackupSet, repository: str) -> SetView:
     """The view of a whole set."""
     parts = tuple(
         StackPartView(
-            part.volume, part.node, part.dumped_by.removeprefix(f"{backup.stack}_"), part.size_bytes, recipe=part.recipe
+            part.volume,
+            part.node,
+            part.dumped_by.removeprefix(f"{backup.stack}_"),
+            part.size_bytes,
+            recipe=part.recipe,
+            image=backup.images.get(part.dumped_by, ""),
         )
         for part in backup.parts
     )

@@ -17,7 +17,8 @@ from dataclasses import dataclass, field, replace
 
 from skep.model.durations import duration_text
 from skep.model.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
-from skep.model.sets import Proof, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
+from skep.model.sets import Proof, StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
+from skep.model.sizes import size_text
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
@@ -53,6 +54,7 @@ class StackTransferFacts:
     leftovers: None while the clean-up goes on, and then a warning or "".
     copy_may_write: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
+    last_dumps: by volume, the stack's last good dump.
     """
 
     now_s: float = 0.0
@@ -67,6 +69,7 @@ class StackTransferFacts:
     leftovers: str | None = None
     copy_may_write: bool = False
     error: str = ""
+    last_dumps: Mapping[str, StackPartView] = field(default_factory=dict)
 
 
 Decision = StoredStackTransfer | Wait
@@ -299,6 +302,17 @@ def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredSt
     return _ended(replace(stored, outcome=TransferState.FAILED, steps=steps), now_s)
 
 
+def given_way(stored: StoredStackTransfer, to: str, now_s: float) -> StoredStackTransfer:
+    """End a drill at once, for the work that `to` names. It has only scratch volumes, whose clean-up can follow.
+
+    A drill that already has its result keeps it.
+    """
+    if stored.outcome or stored.has_begun(StackStep.CLEAN):
+        return _ended(stored, now_s)
+    skipped = replace(stored, outcome=TransferState.SKIPPED, steps=tuple(map(_given_up, stored.steps)))
+    return _with(_ended(skipped, now_s), message=f"it gave way to {to}")
+
+
 def _ended(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
     state = stored.outcome or TransferState.SUCCEEDED
     return _with(stored, state=state, step=StackStep.DONE, message="", lock="", ended_s=now_s)
@@ -327,7 +341,9 @@ def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         return wait
     stored = replace(stored, begun_s=facts.now_s, revision=observed.revision, images=tuple(observed.images.items()))
     if transfer.kind is BACKUP:
-        stored = _with(stored, set_s=facts.now_s)
+        images = observed.images
+        parts = (replace(part, image=images.get(f"{transfer.stack}_{part.service}", "")) for part in transfer.parts)
+        stored = _with(stored, set_s=facts.now_s, parts=tuple(parts))
     return _done(stored, step)
 
 
@@ -471,6 +487,7 @@ def _after_success(
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
         item = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
         stored = _with_item(stored, item)
+        stored = _warned(stored, _shrunk_dump(stored, step.volume, facts.last_dumps.get(step.volume)))
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
     if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
@@ -487,6 +504,18 @@ def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) ->
     parts = stored.transfer.parts
     counted = (replace(part, contents=report.contents) if part.volume == step.volume else part for part in parts)
     return _with(stored, parts=tuple(counted))
+
+
+def _shrunk_dump(stored: StoredStackTransfer, volume: str, last: StackPartView | None) -> str:
+    """The warning for a dump of less than half the size of the `last` one, or "". Only those of one recipe compare."""
+    stack = stored.transfer.stack
+    new = next(part for part in stored.transfer.parts if part.volume == volume)
+    if last is None or last.recipe != new.recipe or 2 * (new.size_bytes or 0) >= (last.size_bytes or 0):
+        return ""
+    return (
+        f"{stack}_{new.service} may have lost data: its dump has {size_text(new.size_bytes or 0)}, and the last one "
+        f"had {size_text(last.size_bytes or 0)}. `skep stack backups {stack}` lists the earlier sets"
+    )
 
 
 def _after_failure(

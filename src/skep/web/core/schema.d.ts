@@ -661,6 +661,7 @@ export interface RebuildBody {
   stacks: Array<string>;
   startEmpty?: Array<string>;
   atSeconds?: number | null;
+  anyVersion?: boolean;
 }
 
 export interface RebuildView {
@@ -748,6 +749,7 @@ export interface RestoreBody {
   force?: boolean;
   noSave?: boolean;
   ignoreSpace?: boolean;
+  anyVersion?: boolean;
 }
 
 export interface ResumeRoundBody {
@@ -1140,6 +1142,7 @@ export interface StackPartView {
   nodeId: string;
   recipe: string;
   contents: Contents | null;
+  image: string;
 }
 
 export interface StackPlanBody {
@@ -1184,6 +1187,7 @@ export interface StackRestoreBody {
   ignoreSpace?: boolean;
   noSave?: boolean;
   sourceStack?: string | null;
+  anyVersion?: boolean;
 }
 
 export interface StackServiceView {
@@ -1248,6 +1252,7 @@ export interface StackTransfer {
   undo: Array<string>;
   sourceStack: string;
   lock: string;
+  givesWay: boolean;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";

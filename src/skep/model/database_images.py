@@ -1,0 +1,48 @@
+"""What the name of an image tells about the database server in it."""
+
+import re
+from typing import Literal
+
+from skep.model.images import normal, repository
+
+Server = Literal["", "postgres", "mariadb", "mysql", "mongo"]
+"""The servers whose images skep knows. Empty for any other image."""
+
+_SERVERS: dict[str, Server] = {
+    **dict.fromkeys(("postgres", "postgresql", "postgis", "pgvector", "timescaledb"), "postgres"),
+    "mariadb": "mariadb",
+    "mysql": "mysql",
+    "mongo": "mongo",
+}
+"""By the last part of an image's name, its server."""
+
+_PG_TAG = re.compile(r"(?:^|-)pg(\d\d)(?!\d)")
+"""The version in the tags of an extension's images, such as `0.8.1-pg17`. Their first number is the extension's."""
+
+_POSTGRES_TAG = re.compile(r"(9\.\d|[1-9]\d)(?!\d)")
+_TWO_NUMBERS = re.compile(r"(\d+\.\d+)")
+_MAJOR: dict[Server, re.Pattern[str]] = {
+    "postgres": _POSTGRES_TAG,
+    "mariadb": _TWO_NUMBERS,  # `mariadb:11` has been 11.4 and 11.8, and the older cannot read the newer's files
+    "mysql": _TWO_NUMBERS,
+    "mongo": re.compile(r"([34]\.\d+|[5-9]|[1-9]\d)(?!\d)"),
+}
+
+
+def _tag_of(image: str) -> str:
+    return normal(image.partition("@")[0]).rpartition(":")[2]
+
+
+def server_in(image: str) -> Server:
+    """The database server that an image is known to have."""
+    if _PG_TAG.search(_tag_of(image)):
+        return "postgres"
+    return _SERVERS.get(repository(image).rpartition("/")[2], "")
+
+
+def major_of(image: str) -> str:
+    """The major version of an image's server, such as `17` or `11.8`. Empty if its tag does not tell, as `latest`."""
+    tag = _tag_of(image)
+    pattern = _MAJOR.get(server_in(image))
+    found = _PG_TAG.search(tag) or (pattern.match(tag) if pattern else None)
+    return found[1] if found else ""

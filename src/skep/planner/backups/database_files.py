@@ -1,0 +1,249 @@
+"""Protects the files of database servers, which are whole only at rest, and suit only one major version.
+
+Under another version a server fails to start, or starts empty beside them. A restore therefore compares the image that
+wrote the files with the one that will read them. A dump has neither limit.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.model.backup_sets import BackupSet, restore_command
+from skep.model.database_images import major_of, server_in
+from skep.model.durations import time_text
+from skep.model.engine import Service
+from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
+from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.spec import WorkloadSpec
+from skep.planner.backups.members import Member
+from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.render.service_spec import image_of
+
+WAY_PAST = "If you know that the server can read them, add --any-version"
+
+_DATA_FOLDERS = ("/var/lib/postgresql", "/var/lib/mysql", "/bitnami/postgresql", "/bitnami/mariadb", "/bitnami/mysql")
+"""The folders that hold a server's data in any image."""
+
+_MONGO_FOLDER = "/data/db"
+
+
+def database_volumes(spec: WorkloadSpec) -> set[str]:
+    """The volumes in which a workload keeps a database's files.
+
+    The image alone does not tell, because it also serves as a client, as in a job that runs `pg_dump`.
+    """
+    folders = [*_DATA_FOLDERS, *(value for name, value in spec.env if name == "PGDATA" and value)]
+    if server_in(spec.image) == "mongo":
+        folders.append(_MONGO_FOLDER)
+    written = (mount for mount in spec.mounts if mount.type == "volume" and mount.source and not mount.read_only)
+    volumes = {mount.source for mount in written if any(_overlap(mount.target, folder) for folder in folders)}
+    if spec.stack and spec.stack.options.dump_of:
+        volumes.add(spec.stack.options.dump_of)
+    return volumes
+
+
+def _overlap(target: str, folder: str) -> bool:
+    """Whether either path lies in the other, or they are the same."""
+    shorter, longer = sorted((f"{posixpath.normpath(path)}/" for path in (target, folder)), key=len)
+    return longer.startswith(shorter)
+
+
+def database_of(volume: str, specs: Iterable[WorkloadSpec]) -> WorkloadSpec | None:
+    """The workload whose database lies in the volume, if any. A server comes before a helper that shares its folder."""
+    users = (spec for spec in specs if volume in database_volumes(spec))
+    return min(users, key=_rank, default=None)
+
+
+def _rank(spec: WorkloadSpec) -> tuple[bool, bool, bool, str]:
+    is_dumped = bool(spec.stack and spec.stack.options.dump_of)
+    return not is_dumped, spec.restart.once, not server_in(spec.image), spec.name
+
+
+# --- Images
+
+
+def live_images(services: Iterable[Service]) -> dict[str, str]:
+    """By name, the image of each service of a Swarm. A stopped one still has the image that it ran last."""
+    return {service.name: unaliased(image_of(service.spec)) for service in services}
+
+
+def writing_image(volume: str, specs: Iterable[WorkloadSpec], live: Mapping[str, str]) -> str:
+    """The image that has written the database in a volume, for the tags of its snapshot. Empty if it holds none."""
+    spec = database_of(volume, specs)
+    return live.get(spec.name, spec.image) if spec else ""
+
+
+def _reading_image(spec: WorkloadSpec, live: Mapping[str, str]) -> str:
+    """The image of a workload's next start: the declared one, unless the live one is its build or another tool's."""
+    image = live.get(spec.name, spec.image)
+    is_left = spec.stack is not None and "image" in spec.stack.options.leave
+    return image if is_left or is_of_tag(image, spec.image) else spec.image
+
+
+def _image_in_set(backup: BackupSet, spec: WorkloadSpec) -> str:
+    """The image that a set has recorded for a database, or "". A renamed service is known by its kind of image."""
+    if image := backup.images.get(spec.name):
+        return image
+    kind = _kind_of(spec.image)
+    alike = {image for image in backup.images.values() if _kind_of(image) == kind}
+    return alike.pop() if len(alike) == 1 else ""
+
+
+def _kind_of(image: str) -> str:
+    return server_in(image) or repository(image)
+
+
+def can_read(reader: str, writer: str) -> bool:
+    """Whether the server in the image `reader` is known to read the files of the image `writer`."""
+    if build_of(reader) and build_of(reader) == build_of(writer):
+        return True
+    if server_in(reader):
+        return bool(major_of(reader)) and (server_in(reader), major_of(reader)) == (server_in(writer), major_of(writer))
+    # The tags of other images tell no version. Without two digests to compare, only the user's own tag is left.
+    has_digests = bool(build_of(reader) and build_of(writer))
+    return not has_digests and same_image(reader.partition("@")[0], writer.partition("@")[0])
+
+
+# --- Restores
+
+
+@dataclass(frozen=True, slots=True)
+class Mismatch:
+    """A volume's saved files, which the image `reader` of `service` may not read. `writer` is empty if unknown."""
+
+    volume: str
+    service: str
+    reader: str
+    writer: str
+
+    @property
+    def text(self) -> str:
+        """The risk and its cause, for a refusal or a warning."""
+        risk = f"{self.service} may start empty or not at all on the saved files of volume {self.volume}"
+        reader = _short(self.reader)
+        if not self.writer:
+            return f"{risk}: it runs {reader}, and the backup does not say which version wrote them"
+        versions = "another major version" if major_of(self.reader) and major_of(self.writer) else "an unknown version"
+        return f"{risk}: it runs {reader}, and they are of {versions}, from {_short(self.writer)}"
+
+    def refusal(self, dump_s: float = 0.0, dump_command: str = "") -> str:
+        """The risk, and the ways on. `dump_command` restores the volume's last dump, which is of `dump_s`."""
+        ways = [self.text]
+        if dump_command:
+            ways.append(f"The last dump is of {time_text(dump_s)}. To load it, run `{dump_command}`")
+        else:
+            ways.append("The repository has no dump of it")
+        if self.writer:
+            ways.append(f"To use the files, first give {self.service} the image {self.writer}")
+        return ". ".join([*ways, WAY_PAST])
+
+
+def _short(image: str) -> str:
+    """An image without its digest, unless the tag tells no version."""
+    tag = image.partition("@")[0]
+    return tag if major_of(image) or tag == image else f"{tag} ({build_of(image)})"
+
+
+def _mismatch(volume: str, spec: WorkloadSpec, live: Mapping[str, str], writer: str) -> Iterator[Mismatch]:
+    reader = _reading_image(spec, live)
+    if not (writer and can_read(reader, writer)):
+        yield Mismatch(volume, spec.name, reader, writer)
+
+
+def set_mismatches(
+    backup: BackupSet, volumes: Iterable[str], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
+) -> Iterator[Mismatch]:
+    """Check the `volumes` that are filled with files from a set. `live` has the images of the services, by name."""
+    for volume in volumes:
+        if spec := database_of(volume, specs):
+            yield from _mismatch(volume, spec, live, _image_in_set(backup, spec))
+
+
+def snapshot_mismatches(
+    volume: str, id: str, listings: Iterable[Listing], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
+) -> Iterator[Mismatch]:
+    """Check a volume that is filled from the snapshot `id`. If that is part of a set, its seal may know the image."""
+    if (spec := database_of(volume, specs)) is None:
+        return
+    images: list[str] = []
+    for listing in listings:
+        images += (snapshot.image for snapshot in listing.snapshots if snapshot.id == id)
+        sets = (backup for backup in listing.sets if any(part.snapshot == id for part in backup.parts))
+        images += (_image_in_set(backup, spec) for backup in sets)
+    yield from _mismatch(volume, spec, live, next(filter(None, images), ""))
+
+
+def _last_dump(volume: str, cluster: str, listings: Iterable[Listing]) -> Snapshot | None:
+    """The newest sealed dump of a volume."""
+    wanted = (volume, cluster, SnapshotKind.DUMP)
+    listed = (snapshot for listing in listings for snapshot in listing.snapshots)
+    dumps = (snapshot for snapshot in listed if (snapshot.volume, snapshot.cluster, snapshot.kind) == wanted)
+    return max(dumps, key=lambda snapshot: snapshot.time_s, default=None)
+
+
+def refusal_of(
+    mismatch: Mismatch, cluster: str, listings: Mapping[str, Listing], saved_as: str = "", into: str = ""
+) -> str:
+    """Word the refusal of a restore, with the last dump that these repositories have.
+
+    If the stack `into` gets the set of another, `saved_as` is the volume's name there.
+    """
+    dump = _last_dump(saved_as or mismatch.volume, cluster, listings.values())
+    if dump is None or dump.part_of is None:
+        return mismatch.refusal()
+    source = next(name for name, listing in listings.items() if dump in listing.snapshots)
+    sets = (backup for backup in listings[source].sets if backup.name == dump.part_of)
+    restore = restore_command(into, dump.part_of.stack) if into else restore_command(dump.part_of.stack)
+    command = f"{restore} --at {dump.part_of.id[:ID_SHOWN]} --from {source}"
+    return mismatch.refusal(next((backup.time_s for backup in sets), dump.time_s), command)
+
+
+# --- Plans
+
+
+def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """The risk of each volume whose files are read while in use, and the `database` that would save a server's stop."""
+    for member in (member for member in members if not member.dumped_by):
+        if member.while_ == "running":
+            yield _running_copy_note(member.volume, specs)
+        elif (spec := database_of(member.volume, specs)) and (line := _dump_line(spec)):
+            yield f"to back up {spec.name} without stopping it, use {line}"
+
+
+def _running_copy_note(volume: str, specs: Iterable[WorkloadSpec]) -> str:
+    """The risk of a backup that reads this volume while its services run."""
+    if spec := database_of(volume, specs):
+        way = f"Use {_dump_line(spec)}" if _dump_line(spec) else "Remove `while: running`"
+        return (
+            f"warning: the backups of volume {volume} may be corrupt, even if a drill passes, because they read the "
+            f"files of the database {spec.name} while it runs. {way}"
+        )
+    return (
+        f"volume {volume} is read while in use, so a file that changes may be saved half-written. If it holds a "
+        "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then"
+    )
+
+
+def _dump_line(spec: WorkloadSpec) -> str:
+    """The setting with which skep would dump this workload, or "" if it has no recipe for it."""
+    server = server_in(spec.image)
+    if spec.stack is None or spec.stack.options.dump_of or server not in ("postgres", "mariadb"):
+        return ""
+    line = f"`x-skep: {{database: {server}}}` on service {spec.stack.service}"
+    has_own_policy = any(mount.backup for mount in spec.mounts if mount.source in database_volumes(spec))
+    return f"{line}, and move the volume's `backup` to the top of the file" if has_own_policy else line
+
+
+def upgrade_notes(before: Iterable[WorkloadSpec], after: Iterable[WorkloadSpec]) -> Iterator[str]:
+    """Warn of each PostgreSQL that gets another major version, and keeps its volume. Nothing converts its files."""
+    earlier = {spec.name: spec for spec in before}
+    for spec in (spec for spec in after if spec.name in earlier):
+        old = earlier[spec.name]
+        majors = [major_of(image) for image in (old.image, spec.image) if server_in(image) == "postgres"]
+        volumes = sorted(database_volumes(old) & database_volumes(spec))
+        if volumes and len(set(filter(None, majors))) == 2:
+            yield (
+                f"warning: {spec.name} would start empty or not at all, because PostgreSQL {majors[1]} cannot read the "
+                f"files of {majors[0]} in volume {volumes[0]}. Take a dump and stop the service before this deploy, "
+                "and restore that dump before you start it again"
+            )

@@ -1,0 +1,137 @@
+"""Which images can read a database's files, and the notes of plans about those files."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.controller.repository.stack_workloads import workloads_of
+from skep.model.backup_sets import BackupSet
+from skep.model.database_images import major_of, server_in
+from skep.model.spec import StackSpec, WorkloadSpec
+from skep.planner.backups.database_files import can_read, database_volumes, set_mismatches, upgrade_notes
+from skep.planner.backups.policy_checks import policy_notes
+from skep.planner.sets.policy_checks import policy_effects, set_notes
+from tests.specs.compose.reading import read
+
+A = "@sha256:" + "a" * 64
+B = "@sha256:" + "b" * 64
+PGDATA = "/var/lib/postgresql/data"
+
+
+def stack(image: str, path: str = PGDATA, policy: str = "offsite", own: str = "{}", more: str = "") -> StackSpec:
+    service = f"{{image: '{image}', volumes: ['data:{path}'], {more}}}"
+    text = f"x-skep: {{backup: {policy}}}\nservices: {{db: {service}}}\nvolumes: {{data: {own}}}"
+    return StackSpec("st", read(text).contents)
+
+
+def specs(spec: StackSpec) -> list[WorkloadSpec]:
+    return [*workloads_of(spec, "")]
+
+
+def notes(spec: StackSpec) -> str:
+    """Those of the stack's policy, and of the volume's own."""
+    effects = policy_effects("st", spec.contents, specs(spec), {})
+    assert effects
+    return "\n".join((*set_notes("st", effects, {}, 0), *policy_notes(["st_data"], [], specs(spec), 0)))
+
+
+@pytest.mark.parametrize(
+    ("image", "server", "major"),
+    [
+        ("postgres:17.2-alpine3.21", "postgres", "17"),
+        (f"docker.io/library/postgres:18beta1{A}", "postgres", "18"),
+        ("postgres:9.6.24", "postgres", "9.6"),
+        ("registry.example:5000/postgres", "postgres", ""),
+        (f"postgres{A}", "postgres", ""),
+        ("postgres:alpine3.21", "postgres", ""),
+        ("postgis/postgis:17-3.5", "postgres", "17"),
+        ("pgvector/pgvector:0.8.1-pg17", "postgres", "17"),
+        ("timescale/timescaledb:2.17.2-pg16", "postgres", "16"),
+        ("mariadb:11.8.2-noble", "mariadb", "11.8"),
+        ("mariadb:11", "mariadb", ""),
+        ("mysql:8.4", "mysql", "8.4"),
+        ("mongo:7.0.14", "mongo", "7"),
+        ("prometheuscommunity/postgres-exporter:17", "", ""),
+    ],
+)
+def test_an_image_names_its_server_and_major_version(image: str, server: str, major: str) -> None:
+    assert (server_in(image), major_of(image)) == (server, major)
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer", "expected"),
+    [
+        (f"postgres:17.4{A}", f"postgres:17{B}", True),
+        ("pgvector/pgvector:pg17", "postgres:17", True),
+        (f"postgres:latest{A}", f"postgres:17{A}", True),
+        ("postgres:18", "postgres:17", False),
+        ("postgres:17", "postgres:18", False),
+        (f"postgres:latest{A}", f"postgres:latest{B}", False),
+        ("postgres:latest", "postgres:latest", False),
+        ("postgres:17", "postgres:latest", False),
+        ("mariadb:11.4", "mariadb:11.8", False),
+        ("mariadb:5.5", "mysql:5.5", False),
+        (f"own/db:1{A}", f"own/db:1{A}", True),
+        (f"own/db:1{A}", f"own/db:1{B}", False),
+        ("own/db:1", "own/db:1", True),
+        ("own/db:17.1", "own/db:17.2", False),
+    ],
+)
+def test_files_need_the_same_major_version_or_the_same_image(reader: str, writer: str, expected: bool) -> None:
+    assert can_read(reader, writer) is expected
+
+
+@pytest.mark.parametrize(
+    ("image", "path", "more", "expected"),
+    [
+        ("postgres:18", "/var/lib/postgresql", "", True),
+        ("own/db", "/var/lib/mysql/", "", True),
+        ("postgres:17", "/pg", "environment: {PGDATA: /pg/data}", True),
+        ("mongo:7", "/data/db", "", True),
+        ("postgres:17", "/backups", "", False),
+        ("postgres:17", f"{PGDATA}:ro", "", False),
+        ("web", "/data", "", False),
+        ("web", "/var/lib/mysql-files", "", False),
+    ],
+)
+def test_the_path_tells_a_database(image: str, path: str, more: str, expected: bool) -> None:
+    assert bool(database_volumes(*specs(stack(image, path, more=more)))) is expected
+
+
+def test_a_renamed_database_is_known_by_its_image() -> None:
+    backup = BackupSet("1", "old", 0, images={"old_postgres": "postgres:17", "old_web": "web:18"})
+    assert not [*set_mismatches(backup, ["st_data"], specs(stack("postgres:17.5")), {})]
+    assert [*set_mismatches(backup, ["st_data"], specs(stack("postgres:18")), {})]
+    two = replace(backup, images={**backup.images, "old_other": "postgres:16"})
+    assert [*set_mismatches(two, ["st_data"], specs(stack("postgres:17.5")), {})]
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_a_copy_while_running_names_sqlite_and_warns_of_a_server(is_own: bool) -> None:
+    policy = "{to: offsite, while: running}"
+    where = {"own": f"{{x-skep: {{backup: {policy}}}}}"} if is_own else {"policy": policy}
+    assert "such as SQLite" in notes(stack("gitea/gitea", "/data", **where))
+    assert "warning: the backups of volume st_data may be corrupt" in notes(stack("postgres:17", **where))
+    assert "while it runs. Remove `while: running`" in notes(stack("mysql:8.4", "/var/lib/mysql", **where))
+
+
+def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:
+    assert "`x-skep: {database: postgres}` on service db" in notes(stack("postgres:17"))
+    assert "{database: mariadb}" in notes(stack("mariadb:11.8", "/var/lib/mysql"))
+    assert "move the volume's `backup`" in notes(stack("postgres:17", own="{x-skep: {backup: offsite}}"))
+    assert "database:" not in notes(stack("gitea/gitea", "/data")) + notes(stack("mysql:8.4", "/var/lib/mysql"))
+
+
+def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_drill() -> None:
+    found = notes(stack("gitea/gitea", "/data"))
+    assert "each backup stops st_db" in found
+    assert "no set is taken before a release, because that would stop st_db" in found
+    assert "in UTC" in found
+    assert "free disk space for a second copy" in found
+
+
+def test_a_plan_warns_of_another_major_version_of_postgresql() -> None:
+    before = specs(stack("postgres:17"))
+    [note] = upgrade_notes(before, specs(stack("postgres:18", "/var/lib/postgresql")))
+    assert "PostgreSQL 18 cannot read the files of 17 in volume st_data" in note
+    assert not [*upgrade_notes(before, specs(stack("postgres:17.5")))]

@@ -1,0 +1,106 @@
+"""Restores of a database's files under another image, and the warning for a dump that has shrunk."""
+
+import re
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from skep.model.errors import RefusedError
+from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.model.views import Caller
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application, with_application
+from tests.sim.stack_files import SHOP
+
+pytestmark = pytest.mark.slow
+
+ANN = Caller("ann")
+TAGS = ("17", "17.5", "18", "latest")
+
+
+async def stopped_with_17(app: Application) -> str:
+    """Take a dump of the running database, and stop the stack. Returns the ID of that set."""
+    for number, tag in enumerate(TAGS):
+        app.sim.world.registry[f"postgres:{tag}"] = f"sha256:{str(number) * 64}"
+        for machine in app.sim.world.machines.values():
+            machine.host.images[f"postgres:{tag}"] = f"sha256:{str(number) * 64}"
+    app.db["image"] = "postgres:17"
+    await app.open()
+    dump = await app.do(BACKUP)
+    await app.core.lifecycle.carry_out("stop", SHOP, (), ANN)
+    await app.sim.clock.sleep(30)
+    return dump.set_id
+
+
+async def deploy_image(app: Application, image: str) -> None:
+    app.db["image"] = image
+    await app.send()
+    await app.sim.clock.sleep(120)
+
+
+async def transfer_volume(app: Application, kind: TransferKind, **fields: Any) -> Transfer:
+    await app.core.transfers.start(TransferRequest(kind, DATA, "ann", force=True, **fields))
+    transfer = await app.core.transfers.get(DATA, wait_s=600)
+    assert transfer.state == "succeeded", transfer
+    return transfer
+
+
+@with_application
+async def test_the_files_from_before_a_major_upgrade_are_refused(app: Application) -> None:
+    app.policy["before_release"] = True
+    dump = await stopped_with_17(app)
+    await deploy_image(app, "postgres:18")
+    assert len(app.sealed()) == 2
+    refusal = (
+        rf"runs postgres:18.*from postgres:17.*`skep stack restore shop --at {dump[:8]} --from offsite`.*--any-version"
+    )
+    with pytest.raises(RefusedError, match=refusal):
+        await app.start(RESTORE, force=True)
+    with pytest.raises(RefusedError, match=refusal):
+        await transfer_volume(app, TransferKind.RESTORE)
+    assert (await app.plan(RESTORE, set_id=dump)).parts[0].service == "db"
+    await transfer_volume(app, TransferKind.RESTORE, as_name="aside")
+    await app.start(RESTORE, force=True, any_version=True)
+    restore = await app.result()
+    assert (restore.state, restore.warning.startswith("shop_db may start empty")) == ("succeeded", True)
+
+
+@with_application
+async def test_the_advice_for_a_copy_never_restores_the_live_stack(app: Application) -> None:
+    dump = await stopped_with_17(app)
+    await app.do(BACKUP)
+    app.name = "copy"
+    await deploy_image(app, "postgres:18")
+    with pytest.raises(RefusedError, match=f"copy_db.*`skep stack restore copy --stack shop --at {dump[:8]} "):
+        await app.plan(RESTORE, source_stack="shop")
+
+
+@with_application
+async def test_the_snapshots_of_a_volume_record_their_version(app: Application) -> None:
+    await stopped_with_17(app)
+    await transfer_volume(app, TransferKind.BACKUP)
+    await deploy_image(app, "postgres:17.5")
+    saved = (await transfer_volume(app, TransferKind.RESTORE)).saved_snapshot
+    await transfer_volume(app, TransferKind.RESTORE, snapshot=saved)
+    await deploy_image(app, "postgres:18")
+    with pytest.raises(RefusedError, match="another major version"):
+        await transfer_volume(app, TransferKind.RESTORE, snapshot=saved)
+    await deploy_image(app, "postgres:latest")
+    with pytest.raises(RefusedError, match="unknown version"):
+        await transfer_volume(app, TransferKind.RESTORE)
+    assert "may start empty" in (await transfer_volume(app, TransferKind.RESTORE, any_version=True)).warning
+
+
+@with_application
+async def test_a_dump_of_less_than_half_the_last_gets_a_warning(app: Application) -> None:
+    await app.open()
+    app.restic.put(app.home(DATA).host, DATA, replace(app.content(DATA), size_bytes=10**7))
+    await app.do(BACKUP)
+    app.restic.put(app.home(DATA).host, DATA, replace(app.content(DATA), size_bytes=6 * 10**6))
+    await app.do(BACKUP)
+    app.restic.put(app.home(DATA).host, DATA, replace(app.content(DATA), size_bytes=10**6))
+    await app.start(BACKUP)
+    backup = await app.result()
+    assert backup.state == "succeeded"
+    assert re.match("shop_db may have lost data: its dump has .*, and the last one had ", backup.warning)
+    await app.do(BACKUP)
