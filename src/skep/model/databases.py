@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Literal
 
+from skep.model.database_images import major_of, server_in
+
 Database = Literal["", "postgres", "mariadb"]
 """The values of `x-skep.database`. Empty for a service without that key."""
 
@@ -22,9 +24,6 @@ _POSTGRES_DATA = f"{_POSTGRES_HOME}/data"
 _MARIADB_DATA = "/var/lib/mysql"
 _MOVED_IN = 18
 """From this version on, the image of PostgreSQL keeps its data in a folder for each major version."""
-
-_POSTGRES_VERSION = re.compile(r"(?:^|/)(?:postgres|postgis):(\d\d)(?!\d)|:(?:[^/]*-)?pg(\d\d)(?!\d)[^/]*$")
-"""The major version in `postgres:17.2`, `postgis/postgis:17-3.5` or `pgvector/pgvector:0.8.1-pg17`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,8 +88,7 @@ def data_folder(
     """Find the folder of a service's data. `words` are its command, and `targets` the paths of its mounts."""
     if database == "mariadb":
         return DataFolder(posixpath.normpath(_option(words, "--datadir") or _MARIADB_DATA), _MARIADB_DATA)
-    found = _POSTGRES_VERSION.search(image.partition("@")[0])
-    major = int(found[1] or found[2]) if found else 0
+    major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
     if not major:  # the mounts must tell the version, and a drill shows whether they are right
         versioned = (path for path in sorted(targets) if re.fullmatch(rf"{_POSTGRES_HOME}/\d+(/docker)?", path))
         default = DataFolder(next(versioned, _POSTGRES_DATA), "")

@@ -82,8 +82,8 @@ class Application(Database):
 
     async def do(self, kind: StackTransferKind, **fields: Any) -> StackTransfer:
         """A transfer that must succeed without a warning."""
-        await self.start(kind, **fields)
-        transfer = await self.result()
+        started = await self.start(kind, **fields)
+        transfer = await self.core.sets.get(self.name, started.id, wait_s=3600)
         assert (transfer.state, transfer.error, transfer.warning) == ("succeeded", "", ""), transfer
         return transfer
 

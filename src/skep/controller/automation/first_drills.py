@@ -4,8 +4,8 @@ Nobody has asked for such a drill, so it *gives way*: a deploy or another transf
 again afterwards. The stored transfers alone tell whether one is due, so a new leader just continues.
 """
 
-from skep.controller.automation.scheduler import WHO
 from skep.controller.loop.keyed_tasks import KeyedTasks
+from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.repository.stack_history import is_deploy_open
@@ -54,7 +54,7 @@ class FirstDrills:
         if record.active or is_deploy_open(document) or is_held:
             return RECHECK_S
         request = StackTransferRequest(
-            StackTransferKind.DRILL, stack, WHO, WHY, backup.repository, set_id=backup.set_id, gives_way=True
+            StackTransferKind.DRILL, stack, AUTHOR, WHY, backup.repository, set_id=backup.set_id, gives_way=True
         )
         with self._holds.starting_backup(backup.cluster):
             await self._transfers.start(request)

@@ -4,12 +4,12 @@ Under another version a server fails to start, or starts empty beside them. A re
 wrote the files with the one that will read them. A dump has neither limit.
 """
 
-import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.database_images import major_of, server_in
+from skep.model.databases import is_within
 from skep.model.durations import time_text
 from skep.model.engine import Service
 from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
@@ -44,8 +44,7 @@ def database_volumes(spec: WorkloadSpec) -> set[str]:
 
 def _overlap(target: str, folder: str) -> bool:
     """Whether either path lies in the other, or they are the same."""
-    shorter, longer = sorted((f"{posixpath.normpath(path)}/" for path in (target, folder)), key=len)
-    return longer.startswith(shorter)
+    return is_within(target, folder) or is_within(folder, target)
 
 
 def database_of(volume: str, specs: Iterable[WorkloadSpec]) -> WorkloadSpec | None:

@@ -52,7 +52,8 @@ A dump grows, a load writes a journal, and the live services write on.
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
     """The transfer of a request, without its ID, parts and steps."""
-    owner = new_set_id(cluster, request.stack, f"{request.kind} {request.id}", now_s)
+    name = "first drill" if request.gives_way else f"{request.kind} {request.id}"  # a user's may come at the same time
+    owner = new_set_id(cluster, request.stack, name, now_s)
     transfer = StackTransfer(
         "",
         request.kind,
