@@ -87,8 +87,9 @@ def build_like_official(engine: HostEngine, image: str, major: int = 0) -> str:
     volume = data_mount(major)
     version = major or _home().name
     data = f"{volume}/{major}/docker" if major >= 18 else volume
+    server = _conda_entries(major) if major else _server_entries()
     entries = [
-        *(_conda_entries(major) if major else _server_entries()),
+        *(entry for entry in server if entry.path != volume[1:]),  # an engine imports no path twice
         Entry(volume[1:], mode=0o1777),
         Entry("run/postgresql", mode=0o1777),
         Entry("entrypoint", text=_ENTRYPOINT),
