@@ -1,9 +1,9 @@
-"""A small `skep stack backup --wait`, against the same backup by hand: `pg_dump`, and then one run of restic.
+"""A small `skep stack backup --wait`, against the same backup by hand: `pg_dumpall`, and then one run of restic.
 
 Run with `.venv/bin/python -m bench.backup [--rounds 5]`, on a Swarm of two nodes. The stack is `backup.yaml`: a
-PostgreSQL with a dump, and uploads that are copied while their service runs. Both are on the worker. Before each
-backup, they get 1,000 more rows and 10 more files of 100 kB. A time lasts from the first command to the end of the
-last. Neither includes retention.
+PostgreSQL with `database: postgres`, and uploads that are copied while their service runs. Both are on the worker.
+Before each backup, they get 1,000 more rows and 10 more files of 100 kB. A time lasts from the first command to the end
+of the last. Neither includes retention.
 
 By hand, `docker exec` writes the dump to the worker's disk. If that succeeds, one container of skep's image saves the
 dump and the uploads as one snapshot, with a cache that it keeps. Both sides use the same repository, which is `rclone
@@ -63,6 +63,14 @@ class Shop:
         return self.worker.folder("shop_uploads")
 
 
+@dataclass(frozen=True)
+class Backup:
+    """The time of one backup, and the number of Swarm jobs that it took."""
+
+    seconds: float
+    jobs: int
+
+
 @contextlib.contextmanager
 def deployed() -> Iterator[Shop]:
     """A skep with a repository, and the stack on its Swarm, with an empty table."""
@@ -118,7 +126,7 @@ def with_skep(shop: Shop) -> None:
 def by_hand(shop: Shop) -> None:
     client = ("docker", f"--host=unix://{shop.worker.socket}")
     with (shop.worker.folder("dumps") / "dump").open("wb") as dump:
-        subprocess.run([*client, "exec", shop.database, "pg_dump", "-Fc"], stdout=dump, check=True)
+        subprocess.run([*client, "exec", shop.database, "pg_dumpall"], stdout=dump, check=True)
     mounts = ("--volume=dumps:/hand/dumps:ro", "--volume=shop_uploads:/hand/uploads:ro", "--volume=cache:/cache")
     options = (f"--repo={shop.server.url}/{REPOSITORY}", "--cache-dir=/cache", "--host=hand")
     container = ("run", "--rm", "--env=RESTIC_PASSWORD", *mounts, restic.RESTIC_IMAGE)
@@ -133,19 +141,19 @@ def check(shop: Shop, dump_path: str, uploads_path: str) -> None:
     [dump] = folder.rglob("dump")
     [uploads] = folder.rglob("*uploads")
     run("diff", "-r", shop.uploads, uploads)
-    saved = run("pg_restore", "--file=-", dump, env={"PATH": postgres.search_path()})
-    if not set(shop.sql("SELECT note FROM orders").split()) <= set(saved.split()):
+    if not set(shop.sql("SELECT note FROM orders").split()) <= set(dump.read_text().split()):
         raise MeasurementError(f"the dump in {dump_path} lacks rows")
     run("rm", "-r", folder)
 
 
-def backup_s(shop: Shop, back_up: Callable[[Shop], None], dump_path: str, uploads_path: str) -> float:
+def measured(shop: Shop, back_up: Callable[[Shop], None], dump_path: str, uploads_path: str) -> Backup:
     """Add data, time its backup, and check the snapshots of these paths."""
     add_data(shop)
     await_rest(shop)
-    seconds = timed(lambda: back_up(shop))
+    began_s = time.time()
+    backup = Backup(timed(lambda: back_up(shop)), jobs_since(shop, began_s))
     check(shop, dump_path, uploads_path)
-    return seconds
+    return backup
 
 
 def jobs_since(shop: Shop, since_s: float) -> int:
@@ -165,12 +173,11 @@ def main() -> int:
     theirs = []
     with deployed() as shop:
         for number in range(rounds + 1):
-            began_s = time.time()
-            ours.append(backup_s(shop, with_skep, "/dumps/shop_data", "/volumes/shop_uploads"))
-            jobs = jobs_since(shop, began_s)
-            theirs.append(backup_s(shop, by_hand, "/hand", "/hand"))
+            backup = measured(shop, with_skep, "/dumps/shop_data", "/volumes/shop_uploads")
+            ours.append(backup.seconds)
+            theirs.append(measured(shop, by_hand, "/hand", "/hand").seconds)
             name = f"{number} of {rounds}" if number else "not counted"
-            print(f"{name}: skep {ours[-1]:.2f} s with {jobs} jobs, by hand {theirs[-1]:.2f} s", flush=True)
+            print(f"{name}: skep {ours[-1]:.2f} s with {backup.jobs} jobs, by hand {theirs[-1]:.2f} s", flush=True)
     row = Row("a small backup of a stack", "s", statistics.median(ours[1:]), statistics.median(theirs[1:]), RATIO_MAX)
     print(told([row]))
     return 0 if row.held else 1

@@ -5,14 +5,11 @@ x-skep:
 services:
   db:
     image: skep/postgres-official:1
-    environment: {POSTGRES_PASSWORD: benchmark, PGPASSWORD: benchmark, PGUSER: postgres}
+    environment: {POSTGRES_PASSWORD: benchmark, PGUSER: postgres}
     volumes: [data:/var/lib/postgresql/data]
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 5s, start_period: 3m}
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role==worker]}}
-    x-skep:
-      dump_of: data
-      dump: pg_dump -h $$SKEP_HOST -Fc
-      load: pg_restore -h $$SKEP_HOST -d postgres --clean --if-exists --exit-on-error
+    x-skep: {database: postgres}
 
   web:
     image: skep/web:1
