@@ -73,7 +73,7 @@ _USERS = Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\npostgres:x:70:70::
 
 def build(engine: HostEngine) -> None:
     """Import IMAGE into the engine. Its database has the table `rows (id int)`."""
-    entries = [*_server_entries(), Entry(DATA[1:], mode=0o777), Entry("dump", mode=0o777), Entry("start", text=_START)]
+    entries = [*_server_entries(), Entry("dump", mode=0o777), Entry("start", text=_START)]
     variables = f"ENV PATH={search_path()} PGDATA={DATA}/pg PGHOST=/tmp TZ=GMT"
     engine.import_image(IMAGE, entries, variables, 'ENTRYPOINT ["/start"]', "USER postgres")
 
@@ -140,6 +140,7 @@ def _server_entries() -> list[Entry]:
         *_with_libraries([*programs, Path("/usr/bin/flock"), Path("/usr/bin/setpriv")]),
         *(Entry(str(path)[1:], path.resolve()) for path in (*modules, *shared)),
         _USERS,
+        Entry(DATA[1:], mode=0o777),
     ]
 
 
