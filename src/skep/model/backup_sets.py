@@ -33,6 +33,7 @@ class Part:
     dumped_by: the full name of the service whose dump it holds, or empty if it holds the volume's files.
     volume_bytes: beside a dump, the size of the volume itself, or 0 if that is unknown.
     recipe: skep's own commands that made the dump, such as `postgres/1`. Empty for files, and for a user's `dump`.
+    image: that which has written a database's files. A listing takes it from the snapshot, not from the seal.
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
     """
@@ -46,6 +47,7 @@ class Part:
     recipe: str = ""
     mount: str = ""
     source: str = ""
+    image: str = ""
 
     @property
     def is_dump(self) -> bool:

@@ -67,6 +67,7 @@ def shop_on_17(swarm: Swarm) -> Stack:
         sql(swarm, statement, password=PASSWORD)
     sql(swarm, "create table bills as select 'paid' as state", "billing")
     (stack.folder / "db-password").write_text(NEW_PASSWORD)
+    stack.deploy()
     stack.services["web"] = service(WRITE) | {"image": POSTGRES, "depends_on": ["db"], "stop_signal": "SIGTERM"}
     stack.deploy()
     eventually(lambda: count_orders(swarm) > 3, True)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.model.backup_sets import BackupSet
+from skep.model.backup_sets import BackupSet, Part
 from skep.model.database_images import major_of, server_in
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.planner.backups.database_files import can_read, database_volumes, set_mismatches, upgrade_notes
@@ -99,7 +99,9 @@ def test_the_path_tells_a_database(image: str, path: str, more: str, expected: b
 
 
 def test_a_renamed_database_is_known_by_its_image() -> None:
-    backup = BackupSet("1", "old", 0, images={"old_postgres": "postgres:17", "old_web": "web:18"})
+    backup = BackupSet(
+        "1", "old", 0, (Part("st_data", "2"),), images={"old_postgres": "postgres:17", "old_web": "web:18"}
+    )
     assert not [*set_mismatches(backup, ["st_data"], specs(stack("postgres:17.5")), {})]
     assert [*set_mismatches(backup, ["st_data"], specs(stack("postgres:18")), {})]
     two = replace(backup, images={**backup.images, "old_other": "postgres:16"})

@@ -67,7 +67,8 @@ def test_a_plan_names_the_next_backup_and_its_outage() -> None:
         "then 1970-01-03T03:00:00Z. Each backup stops db while it reads the "
         "volume again, for at most 10m. All backups are kept"
     ]
-    [note] = notes([DB], [mounting(backup=BackupPolicy("offsite", keep=Keep(daily=7), while_="running"))])
+    note, risk = notes([DB], [mounting(backup=BackupPolicy("offsite", keep=Keep(daily=7), while_="running"))])
+    assert "SQLite" in risk
     assert all(part in note for part in ("only by `skep volume backup data`", "No service stops", "kept: daily 7"))
 
 

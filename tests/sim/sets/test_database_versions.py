@@ -65,6 +65,28 @@ async def test_the_files_from_before_a_major_upgrade_are_refused(app: Applicatio
     assert (restore.state, restore.warning.startswith("shop_db may start empty")) == ("succeeded", True)
 
 
+@pytest.mark.parametrize("has_tried", [False, True])
+def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: bool) -> None:
+    async def test(app: Application) -> None:
+        await stopped_with_17(app)
+        for machine in app.sim.world.machines.values():
+            del machine.host.images["postgres:18"]
+        await deploy_image(app, "postgres:18")
+        for action in ("start", "stop") if has_tried else ():
+            await app.core.lifecycle.carry_out(action, SHOP, (), ANN)
+            await app.sim.clock.sleep(120)
+        await app.do(BACKUP)
+        with pytest.raises(RefusedError, match=r"runs postgres:18.*from postgres:17"):
+            await app.plan(RESTORE)
+        await transfer_volume(app, TransferKind.BACKUP)
+        with pytest.raises(RefusedError, match=r"runs postgres:18.*from postgres:17"):
+            await transfer_volume(app, TransferKind.RESTORE)
+        await deploy_image(app, "postgres:17")
+        await app.plan(RESTORE)
+
+    with_application(test)()
+
+
 @with_application
 async def test_the_advice_for_a_copy_never_restores_the_live_stack(app: Application) -> None:
     dump = await stopped_with_17(app)

@@ -36,6 +36,7 @@ from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer, StoredTransfers, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import dependency_order, plans
+from skep.planner.backups.database_files import database_volumes
 from skep.planner.backups.observation import TransferObservation, VolumeUser, guarded_volumes, watched_nodes, will_start
 from skep.planner.backups.plans import EngineVolumes, TransferRoute
 from skep.planner.backups.records import concerns, disturbs, keeps_stopped, mounted
@@ -127,7 +128,12 @@ class ClusterVolumes:
         data = await self.read(cluster, None)
         if node_id and data.node(node_id) is None:
             raise NotFoundError(f"node {node} has just left the Swarm")
-        return survey_of(data, await self.specs(cluster), await self.pins.sites(cluster, data)), data.node(node_id)
+        survey = survey_of(data, await self.specs(cluster), await self.pins.sites(cluster, data))
+        records = {
+            spec.name: await self.observations.record(spec.key) for spec in survey.specs if database_volumes(spec)
+        }
+        settled = {name: record.settled_image or record.settled_image_spec for name, record in records.items()}
+        return replace(survey, settled_images=settled), data.node(node_id)
 
     def is_plain(self, cluster: str) -> bool:
         """Whether the cluster is known to consist of plain Engines."""

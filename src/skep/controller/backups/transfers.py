@@ -150,10 +150,10 @@ class Transfers:
         specs = await self._cluster_volumes.specs(cluster)
         warnings = []
         for item, listings in zip(stored.items, read, strict=True):
-            spec = database_files.database_of(item.volume, specs)
-            if spec is None or not item.snapshot:
+            if not (item.snapshot and database_files.database_of(item.volume, specs)):
                 continue
-            live = {spec.name: item.image or spec.image}
+            services = (await self._cluster_volumes.read(cluster, [item.volume])).services if stored.on_swarm else ()
+            live = database_files.live_images(services)
             for mismatch in database_files.snapshot_mismatches(
                 item.volume, item.snapshot, listings.values(), specs, live
             ):

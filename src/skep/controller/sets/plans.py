@@ -281,7 +281,7 @@ class StackTransferPlanner:
         assert request is not None
         stack = observed.stack
         images = {**observed.images, **{f"{stack.name}_{service}": image for service, image in request.images}}
-        files = (item.volume for item in items if not item.is_dump)
+        files = {item.volume for item in items if not item.is_dump}
         mismatches = [*database_files.set_mismatches(backup, files, [*stack.services.values()], images)]
         if request.any_version or not mismatches:
             return [mismatch.text for mismatch in mismatches]

@@ -4,7 +4,7 @@ Under another version a server fails to start, or starts empty beside them. A re
 wrote the files with the one that will read them. A dump has neither limit.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.backup_sets import BackupSet, restore_command
@@ -66,17 +66,30 @@ def live_images(services: Iterable[Service]) -> dict[str, str]:
     return {service.name: unaliased(image_of(service.spec)) for service in services}
 
 
-def writing_image(volume: str, specs: Iterable[WorkloadSpec], live: Mapping[str, str]) -> str:
-    """The image that has written the database in a volume, for the tags of its snapshot. Empty if it holds none."""
-    spec = database_of(volume, specs)
-    return live.get(spec.name, spec.image) if spec else ""
+def writing_image(
+    volume: str, specs: Iterable[WorkloadSpec], live: Mapping[str, str], settled: Mapping[str, str]
+) -> str:
+    """The image that has written the database in a volume, for the tags of its snapshot. Empty if it holds none.
+
+    `settled` has the last image of each workload whose rollout has succeeded. A new version that has never come up has
+    left the files as they were.
+    """
+    if (spec := database_of(volume, specs)) is None:
+        return ""
+    image = live.get(spec.name, spec.image)
+    earlier = "" if _leaves_image(spec) else unaliased(settled.get(spec.name, ""))
+    return earlier if earlier and not can_read(image, earlier) else image
+
+
+def _leaves_image(spec: WorkloadSpec) -> bool:
+    """Whether another tool chooses the workload's image."""
+    return spec.stack is not None and "image" in spec.stack.options.leave
 
 
 def _reading_image(spec: WorkloadSpec, live: Mapping[str, str]) -> str:
     """The image of a workload's next start: the declared one, unless the live one is its build or another tool's."""
     image = live.get(spec.name, spec.image)
-    is_left = spec.stack is not None and "image" in spec.stack.options.leave
-    return image if is_left or is_of_tag(image, spec.image) else spec.image
+    return image if _leaves_image(spec) or is_of_tag(image, spec.image) else spec.image
 
 
 def _image_in_set(backup: BackupSet, spec: WorkloadSpec) -> str:
@@ -150,12 +163,12 @@ def _mismatch(volume: str, spec: WorkloadSpec, live: Mapping[str, str], writer: 
 
 
 def set_mismatches(
-    backup: BackupSet, volumes: Iterable[str], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
+    backup: BackupSet, volumes: Collection[str], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
 ) -> Iterator[Mismatch]:
     """Check the `volumes` that are filled with files from a set. `live` has the images of the services, by name."""
-    for volume in volumes:
-        if spec := database_of(volume, specs):
-            yield from _mismatch(volume, spec, live, _image_in_set(backup, spec))
+    for part in (part for part in backup.parts if part.volume in volumes):
+        if spec := database_of(part.volume, specs):
+            yield from _mismatch(part.volume, spec, live, part.image or _image_in_set(backup, spec))
 
 
 def snapshot_mismatches(

@@ -165,7 +165,9 @@ def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
             if mount.get("Source") == volume:
                 labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
     item = TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
-    return replace(item, image=writing_image(volume, survey.specs, live_images(survey.data.services)))
+    return replace(
+        item, image=writing_image(volume, survey.specs, live_images(survey.data.services), survey.settled_images)
+    )
 
 
 def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:
@@ -334,7 +336,7 @@ def route_on_engines(
         advice = did_you_mean(volume, engine.volumes)
         raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
     item = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
-    item = replace(item, image=writing_image(volume, specs, {}))
+    item = replace(item, image=writing_image(volume, specs, {}, {}))
     if request.kind is RESTORE:
         return TransferRoute((item,), engine.source, engine.name, on_swarm=False)
     return TransferRoute((item,), on_swarm=False)

@@ -166,7 +166,7 @@ def _part(fields: Mapping[str, str]) -> Part:
 
 
 def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> BackupSet:
-    """Give each part the present ID of its snapshot, and note the volumes whose snapshot is missing."""
+    """Give each part the present ID and the image of its snapshot, and note the volumes whose snapshot is missing."""
 
     def id_of(part: Part) -> str:
         found = snapshots.get(part.snapshot)
@@ -174,7 +174,11 @@ def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> Bac
         is_meant = found and (found.part_of, found.volume, found.kind) == (backup.name, part.volume, kind)
         return found.id if found and is_meant else ""
 
-    parts = tuple(replace(part, snapshot=id_of(part) or part.snapshot) for part in backup.parts)
+    def completed(part: Part) -> Part:
+        present_id = id_of(part)
+        return replace(part, snapshot=present_id, image=snapshots[present_id].image) if present_id else part
+
+    parts = tuple(map(completed, backup.parts))
     return replace(backup, parts=parts, missing=tuple(part.volume for part in backup.parts if not id_of(part)))
 
 

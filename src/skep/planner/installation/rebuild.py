@@ -170,7 +170,7 @@ def check_versions(
 
 def _mismatches(fill: Fill, findings: RebuildFacts, images: Mapping[str, str]) -> Iterator[Mismatch]:
     if fill.backup:
-        files = (part.volume for part in fill.backup.parts if part.volume in fill.nodes and not part.is_dump)
+        files = {part.volume for part in fill.backup.parts if part.volume in fill.nodes and not part.is_dump}
         return set_mismatches(fill.backup, files, findings.workloads, images)
     [volume] = fill.nodes
     return snapshot_mismatches(volume, fill.id, findings.listings.values(), findings.workloads, images)

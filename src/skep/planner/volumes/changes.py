@@ -5,7 +5,7 @@ A pin keeps a volume's services on one node, and a site says where a volume live
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from skep.model.engine import Node, Service
 from skep.model.errors import RefusedError, UnavailableError
@@ -22,11 +22,15 @@ from skep.planner.volumes.sites import SwarmData, site_of, successor
 
 @dataclass(frozen=True, slots=True)
 class VolumeSurvey:
-    """A whole Swarm, its declared workloads, and the sites of its volumes by name."""
+    """A whole Swarm, its declared workloads, and the sites of its volumes by name.
+
+    settled_images: by a database's name, the last image whose rollout has succeeded. Only transfers read these.
+    """
 
     data: SwarmData
     specs: Sequence[WorkloadSpec]
     sites: Mapping[str, VolumeSite]
+    settled_images: Mapping[str, str] = field(default_factory=dict)
 
     def site(self, volume: str) -> VolumeSite:
         return self.sites.get(volume) or site_of(self.data, volume)
