@@ -202,5 +202,8 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({"x-skep": {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}}),
     stack_file({}, {"x-skep": {"backup": {"while": "stopped"}}}, **SETS),
     stack_file({"x-skep": {"dump_of": "data", "dump": "save $$SKEP_HOST", "load": "load", "verify": "check"}}, **SETS),
+    stack_file(
+        {"environment": {"PGDATA": "/data", "POSTGRES_PASSWORD": "a"}, "x-skep": {"database": "postgres"}}, **SETS
+    ),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""

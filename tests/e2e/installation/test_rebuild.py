@@ -1,13 +1,12 @@
 """`skep install --restore` on one wiped host: a mistyped repository, a moved tag, and a second run."""
 
-import re
 from pathlib import Path
 
 import pytest
 
 from skep.model.restic import HELPER_IMAGE
 from tests.e2e.laptop import Laptop
-from tests.e2e.sets.conftest import POSTGRES, RECIPES
+from tests.e2e.sets.test_databases import SERVER
 from tests.engines import postgres, restic
 from tests.engines.host_systems import WITH_SYSTEMD
 from tests.engines.ssh_hosts import SshHost
@@ -16,7 +15,16 @@ from tests.installation.folders import contents
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 SETTINGS = '[repositories.offsite]\nurl = "{}"\nsecrets = {{RESTIC_PASSWORD_FILE = "password"}}\n'
-FILES = """\
+STACK = """\
+x-skep:
+  backup: {to: offsite}
+services:
+  db:
+    image: IMAGE
+    environment: {POSTGRES_DB: shop, POSTGRES_PASSWORD_FILE: /run/secrets/db-password, PGUSER: postgres}
+    secrets: [db-password]
+    volumes: [data:DATA]
+    x-skep: {database: postgres}
     deploy: {endpoint_mode: dnsrr}
   files:
     image: example/files:1
@@ -31,6 +39,10 @@ volumes:
   uploads: {x-skep: {backup: {while: running}}}
   pages: {x-skep: {backup: {to: offsite, while: running}}}
 """
+WAIT = "until pg_isready -q -h 127.0.0.1; do sleep 1; done"
+BILLS = "\\connect billing\ncreate table bills as select 7 as id;"
+READ = """PGPASSWORD=changed psql -h $(hostname) -U reports -d shop -Atc 'select tags from orders'
+    psql -d billing -Atc 'select id from bills'"""
 
 
 def inside(host: SshHost, service: str, script: str) -> str:
@@ -42,19 +54,20 @@ def publish_files(laptop: Laptop, build: str) -> None:
     laptop.network.hub.publish(image)
 
 
-def test_one_command_brings_a_wiped_host_back(laptop: Laptop, tmp_path: Path) -> None:
+@pytest.mark.parametrize("major", [17, 18])
+def test_one_command_brings_a_wiped_host_back(laptop: Laptop, tmp_path: Path, major: int) -> None:
     engine, [host] = laptop.network.engine, laptop.boot(1)
     laptop.network.hub.publish(restic.build_restic(engine, HELPER_IMAGE))
-    laptop.network.hub.publish(postgres.build_like_official(engine, POSTGRES))
+    image = postgres.build_like_official(engine, f"postgres:{major}", major)
+    laptop.network.hub.publish(image)
     publish_files(laptop, "saved")
     laptop.init()
     laptop.skep("secret", "set", "password", text=restic.PASSWORD)
-    [recipe] = re.findall(r"(.*?\n)secrets:", (RECIPES / "PostgreSQL.yaml").read_text(), re.DOTALL)
-    laptop.write("stacks/shop/compose.yaml", recipe.replace("postgres:17", POSTGRES) + FILES)
+    laptop.write("stacks/shop/compose.yaml", STACK.replace("IMAGE", image).replace("DATA", postgres.data_mount(major)))
     with restic.rest_server(engine, tmp_path) as storage:
         laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))
         laptop.install()
-        inside(host, "db", "psql -d shop -c 'create table orders as select 7 as id'")
+        inside(host, "db", f"{WAIT}; psql -d shop -v ON_ERROR_STOP=1 <<'END'\n{';'.join(SERVER)};\n{BILLS}\nEND")
         inside(host, "files", "echo upload >/uploads/a; echo page >/pages/a")
         laptop.skep("stack", "backup", "shop", "--wait")
         laptop.skep("volume", "backup", "shop_pages", "--wait")
@@ -69,7 +82,7 @@ def test_one_command_brings_a_wiped_host_back(laptop: Laptop, tmp_path: Path) ->
 
         laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))
         assert "run `skep resume`" in laptop.install("--restore")
-        assert inside(host, "db", "psql -d shop -Atc 'select id from orders'") == "7"
+        assert inside(host, "db", f"{WAIT}; {READ}").split() == ['"a"=>"1"', "7"]
         assert inside(host, "files", "echo $(cat /seen) $BUILD") == "upload page saved"
         containers = host.docker("ps", "-qf", "name=shop_")
         assert "nothing is restored" in laptop.install("--restore")

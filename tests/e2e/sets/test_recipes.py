@@ -242,6 +242,9 @@ def test_the_old_recipes_archive_loads_and_plain_sql_is_refused(lab: Lab) -> Non
     live.run(AppRole.DUMP, old_dump("PostgreSQL"))
     copy = lab.start(PG18, "create role reports; create table seeds as select 1", **variables)
     assert copy.load(is_foreign=True) == Done((), Contents(1, 1, 1, ("shop",)))
+    live.sh("psql -d postgres -c 'create table users as select 1'")
+    live.run(AppRole.DUMP, old_dump("PostgreSQL").replace("shop", "postgres"))  # as in that release's tutorial
+    assert copy.load(is_foreign=True) == Done((), Contents(2, 2, 2, ("postgres", "shop")))
     live.run(AppRole.DUMP, old_dump("PostgreSQL").replace("-Fc", ""))
     with pytest.raises(FailedError, match="`load`"):
         copy.load(is_foreign=True)
