@@ -8,7 +8,6 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import PurePosixPath
 from typing import Literal
 
 from skep.model.database_images import major_of, server_in
@@ -101,7 +100,7 @@ def data_folder(
 
 def is_within(path: str, folder: str) -> bool:
     """Whether a path is this folder, or lies below it."""
-    return PurePosixPath(path).is_relative_to(folder)
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 # --- The connection

@@ -98,8 +98,11 @@ class Lab:
     folder: Path
     started: list[str] = field(default_factory=list)
 
-    def start(self, image: str, init: str = "", **variables: str) -> Server:
-        """`init` is the SQL of an init script. A variable that ends in `_FILE` gets a file with the value."""
+    def start(self, image: str, init: str = "", *words: str, **variables: str) -> Server:
+        """`init` is the SQL of an init script, and `words` are the server's options.
+
+        A variable that ends in `_FILE` gets a file with the value.
+        """
         files = self.folder / f"server{len(self.started)}"
         files.mkdir()
         (files / "init.sql").write_text(init)
@@ -108,7 +111,7 @@ class Lab:
             if name.endswith("_FILE"):
                 (files / name).write_text(f"{value}\n")
             options.append(f"--env={name}={f'/docker-entrypoint-initdb.d/{name}' if name.endswith('_FILE') else value}")
-        self.started.append(self.engine.docker("run", "--detach", *options, image))
+        self.started.append(self.engine.docker("run", "--detach", *options, image, *words))
         server = Server(self, self.started[-1], image, options)
         server.wait()
         return server
@@ -207,7 +210,7 @@ def test_pgvector_and_postgis_return_with_their_template(lab: Lab) -> None:
 
 
 def test_postgresql_says_what_it_cannot_save(lab: Lab) -> None:
-    live = lab.start(PG18, POSTGRES_HOST_AUTH_METHOD="trust")
+    live = lab.start(PG18, "", "-p", "5433", SKEP_PORT="5433", POSTGRES_HOST_AUTH_METHOD="trust")
     live.sh("mkdir /tmp/fast && chown postgres /tmp/fast")
     live.sql("""
         alter system set work_mem = '9MB';
@@ -260,7 +263,12 @@ create table `bill ``ing`.bills as select 1 as id;
 create role staff;
 grant select on `bill ``ing`.bills to staff;
 create user reports identified by 'of-reports';
-grant staff to reports;
+grant staff to reports with admin option;
+grant select on shop.orders to public;
+create user away account lock password expire;
+grant proxy on reports to away;
+create sequence shop.numbers start with 7;
+create trigger shop.stamp before insert on shop.orders for each row set new.note = 'stamped';
 set default role staff for reports;
 create definer = reports view shop.one as select 1;
 create procedure shop.count_orders() select count(*) from shop.orders;
@@ -276,6 +284,10 @@ select user, host from mysql.global_priv order by 1, 2;
 select name from mysql.event;
 show grants for reports;
 show grants for app;
+show grants for away;
+show grants for public;
+show create user away;
+select next_not_cached_value from shop.numbers;
 """
 
 
@@ -284,11 +296,11 @@ def test_mariadb_returns_whole_and_keeps_its_own_logins_after_a_restart(lab: Lab
     live = lab.start(MARIADB, MYSQL_ROOT_PASSWORD="first $ecret", **variables)
     live.sql(MARIA_SHOP)
     assert live.dump() == Done()
-    init = "create database seeds; create user seeded; create role staff;"
+    init = "create database seeds; create user seeded; create role staff; grant select on seeds.* to public;"
     copy = lab.start(MARIADB, init, MARIADB_ROOT_PASSWORD_FILE="second", **variables)
     assert copy.load() == Done((), Contents(2, 2, 3, ("bill `ing", "shop")))
     copy.restart()
-    assert copy.sql(MARIA_FACTS) == live.sql(MARIA_FACTS)
+    assert sorted(copy.sql(MARIA_FACTS).splitlines()) == sorted(live.sql(MARIA_FACTS).splitlines())
     assert copy.sh("mariadb -u reports -pof-reports -Ne 'select id from `bill ``ing`.bills'") == "1"
     assert copy.sh("mariadb -u app -pchanged -Ne 'call shop.count_orders()'") == "2"
     assert copy.sh(f"command mariadb --defaults-file={mariadb.HEALTH_LOGIN} -h 127.0.0.1 -Ne 'select 1'") == "1"
@@ -297,8 +309,8 @@ def test_mariadb_returns_whole_and_keeps_its_own_logins_after_a_restart(lab: Lab
 
 
 def test_mariadb_says_what_it_cannot_save(lab: Lab) -> None:
-    live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
-    copy = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
+    live = lab.start(MARIADB, "", "--port=3307", SKEP_PORT="3307", MARIADB_ROOT_PASSWORD="secret")
+    copy = lab.start(MARIADB, "", "--sql-mode=ANSI", MARIADB_ROOT_PASSWORD="secret")
     assert (live.dump(), copy.load()) == (Done(), Done((), Contents(0, 0, 0)))
     live.sql("""
         create database shop;

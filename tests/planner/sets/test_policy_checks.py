@@ -111,7 +111,7 @@ def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
         "second st_db",
         "the schedules are in UTC. For another zone, write the policy out, with `timezone`",
         "no service stops for a backup of the stack",
-        "the dump of db replaces volume st_data, whose other files are not saved",
+        "the dump of db replaces volume st_data, whose other files, such as settings, are not saved",
         "volume st_uploads is read while in use, so a file that changes may be saved half-written. If it holds a "
         "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then",
         "bind mount /srv is outside the set: it is a path on the node",

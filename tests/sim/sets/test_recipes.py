@@ -7,6 +7,8 @@ import pytest
 from skep.model.databases import Contents
 from skep.model.errors import RefusedError
 from skep.model.sets import Proof
+from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from skep.planner.sets import recipe_postgres
 from tests.sim.sets.application import (
     BACKUP,
@@ -84,3 +86,17 @@ def test_a_dump_of_an_unsuited_recipe_is_refused(recipe: str, words: str) -> Non
             await app.plan(RESTORE)
 
     with_application(scenario)()
+
+
+@with_application
+async def test_a_rollback_to_before_the_line_keeps_it(app: Application) -> None:
+    app.db["x-skep"] = {}
+    app.db["environment"] = POSTGRES_VARIABLES
+    await app.open()
+    app.use_recipe()
+    app.web["environment"] = {"RELEASE": "2"}
+    await app.open()
+    await app.do(BACKUP)
+    await app.core.commands.rollback(Key(Kind.STACK, app.name), None, Caller("ann"))
+    await app.sim.converged(200)
+    assert (await app.do(DRILL)).parts[0].contents

@@ -32,6 +32,11 @@ def subject(order: AppOrder) -> str:
     return f"{'the copy' if order.role is AppRole.COPY else f'`{order.role}`'} of {order.stack}_{order.service}"
 
 
+def shortened(line: str) -> str:
+    """A line of a command's errors or warnings, as a message shows it."""
+    return line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…"
+
+
 def done_bytes(log: Sequence[LogLine]) -> int:
     """The bytes of the dump that a command has written or read. Its script prints that number on stdout."""
     return max((int(line.text) for line in log if not line.stderr and line.text.isdecimal()), default=0)
@@ -41,7 +46,7 @@ def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()
     """Describe the end of a container that has not done its work. `errors` are its last lines, without passwords."""
     name = subject(order)
     code = end.exit_code
-    said = " | ".join(line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in errors)
+    said = " | ".join(map(shortened, errors))
     said = f": {said}" if said else ""
     if code == FULL_CODE or is_out_of_space(end.message + said):
         return JobFailure(Cause.DISK_FULL, f"{name} failed, because the disk of node {node} is full{said}")

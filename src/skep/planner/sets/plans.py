@@ -180,7 +180,7 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
         if member.dumped_by in observed.stopped:
             yield f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump"
             continue
-        yield f"the dump of {name} stands for volume {member.volume}, whose other files are not saved"
+        yield f"the dump of {name} replaces volume {member.volume}, whose other files, such as settings, are not saved"
         if not observed.is_up(member.dumped_by):
             yield f"it first waits until {name} runs and is healthy"
     if observed.is_deploying:
@@ -303,6 +303,8 @@ def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[
     """What a restore does not bring back."""
     for item in (item for item in stored.items_by_volume.values() if item.is_dump):
         yield f"volume {item.volume} is made anew from the dump, without any database, user or setting that this lacks"
+    for name in (stack.services[part.service].name for part in stored.transfer.parts if part.recipe and part.service):
+        yield f"the superuser of {name} keeps its present password, and all other users get theirs from the dump"
     yield from _outsiders(stack)
     yield "the restore changes no image and runs no job, such as a migration"
 
@@ -365,7 +367,8 @@ def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[st
             if (name := part.service) and name not in verified
         ]
         lack = f"{listing(names)} has no" if names else "no service of its volumes has a"
-        yield f'{lack} `verify` command, so the drill can only report "{Proof.FILES}"'
+        counts = ", and the rows that it finds" if any(part.recipe for part in stored.transfer.parts) else ""
+        yield f'{lack} `verify` command, so the drill can only report "{Proof.FILES}"{counts}'
     for name, spec in stack.services.items():
         if options_of(spec).verify and name not in verified:
             yield f"{spec.name} is not verified, because the set has none of its volumes"

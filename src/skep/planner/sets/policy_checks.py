@@ -162,7 +162,8 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
         yield f"warning: the backup policy of stack {stack} covers no volume"
     for member in members:
         if member.dumped_by:
-            yield f"the dump of {member.dumped_by} replaces volume {member.volume}, whose other files are not saved"
+            unsaved = "whose other files, such as settings, are not saved"
+            yield f"the dump of {member.dumped_by} replaces volume {member.volume}, {unsaved}"
     yield from effects.file_notes
     yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in effects.data.outside)
     for name in effects.unchecked:

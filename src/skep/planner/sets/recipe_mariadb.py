@@ -30,6 +30,9 @@ _TABLES = f"""information_schema.tables where table_type in ('BASE TABLE', 'SYST
 _OWN = "user in ('root', 'healthcheck', 'mariadb.sys')"
 """The accounts that keep the passwords which the copy has given them."""
 
+_PUBLIC = "user = 'PUBLIC' and host = ''"
+"""The role that all accounts have. `--system=users` leaves its grants out."""
+
 FUNCTIONS = rf"""
 sql() {{ mariadb -N --raw --init-command="set sql_mode = '', max_statement_time = 0" "$@"; }}
 quoted() {{ printf %s "concat('\`', replace($1, '\`', '\`\`'), '\`')"; }}
@@ -65,8 +68,10 @@ set --
 while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
 $databases
 END
+public=$(run_each "select 'show grants for public;' from mysql.user where {_PUBLIC}") || exit
 dump() {{
-    skep_client mariadb-dump --system=users --insert-ignore && printf '\n%s\n' '{_END_OF_ACCOUNTS}' || return
+    skep_client mariadb-dump --system=users --insert-ignore || return
+    printf '%s\n' "$public" | sed '/./s/$/;/' && echo '{_END_OF_ACCOUNTS}' || return
     [ $# = 0 ] || skep_client mariadb-dump --single-transaction --routines --events --hex-blob \
         --max-allowed-packet=1G --databases -- "$@"
 }}
@@ -74,7 +79,7 @@ run mariadb-dump dump "$@"
 ends_with /dev/fd/7 '-- Dump completed' || die mariadb-dump has not finished its dump
 warn_of 'tables without transactions may not match the others, so change them to InnoDB' "$unsafe"
 warn_of 'the history of system-versioned tables is not saved' "$versioned"
-warn_of 'plugins, loadable functions and servers that SQL has added are not saved' "$added"
+warn_of 'plugins, loadable functions and servers that SQL has added are not saved, and a load may need them' "$added"
 finish_dump
 """
 
@@ -87,9 +92,10 @@ read_accounts() {{
 }}
 accounts=$(read_accounts)
 run_each "select concat('drop database ', $(quoted schema_name), ';') from {_DATABASES}" &&
-    run_each "select if(is_role = 'Y', concat('drop role ', $(quoted user), ';'),
-        concat('drop user ', $(quoted user), '@', $(quoted host), ';'))
-        from mysql.user where not {_OWN} and user <> 'PUBLIC'" || exit
+    run_each "select case when {_PUBLIC} then 'revoke all privileges, grant option from public;'
+        when is_role = 'Y' then concat('drop role ', $(quoted user), ';')
+        else concat('drop user ', $(quoted user), '@', $(quoted host), ';') end
+        from mysql.user where not {_OWN}" || exit
 load_rest
 said=$(printf '%s\n' "create temporary table mysql.own select * from mysql.global_priv where {_OWN};" "$accounts" \
     "replace into mysql.global_priv select * from mysql.own; flush privileges; select 'accounts loaded';" |

@@ -70,7 +70,8 @@ settings=$(names "select name from pg_file_settings where sourcefile like '%/pos
 run pg_dumpall pg_dumpall -w --no-tablespaces
 ends_with /dev/fd/7 '-- PostgreSQL database cluster dump complete' || die pg_dumpall has not finished its dump
 echo "SET client_encoding = 'UTF8'; SET default_transaction_read_only = off;" && sql -c "{_PROPERTIES}" || exit
-warn_of "settings of ALTER SYSTEM are not saved, so move them to the service's command" "$settings"
+warn_of "settings of ALTER SYSTEM are not saved, and a load may need them. Move them to the service's command" \
+    "$settings"
 warn_of 'tablespaces are not saved, so a restore puts their tables into the main volume' "$spaces"
 warn_of 'subscriptions come back disabled, and without their progress' "$subscriptions"
 finish_dump

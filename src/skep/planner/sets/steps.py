@@ -24,6 +24,7 @@ from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
+from skep.planner.sets.app_outcomes import shortened
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.other_stacks import sharing_refusals
@@ -498,7 +499,7 @@ def _after_success(
 def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) -> StoredStackTransfer:
     """Note the warnings of a recipe's dump or load, and the contents that a load has found."""
     for warning in report.warnings:
-        stored = _warned(stored, f"the {step.kind} of {stored.transfer.stack}_{step.service}: {warning}")
+        stored = _warned(stored, f"the {step.kind} of {stored.transfer.stack}_{step.service}: {shortened(warning)}")
     if report.contents is None:
         return stored
     parts = stored.transfer.parts
