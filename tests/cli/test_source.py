@@ -153,3 +153,11 @@ def test_skep_status_has_a_line_only_with_a_source(shell: Shell, front: FrontDou
         "source git@example.org:prod.git, branch main at b2b2b2b2: synced",
         "Cannot show the source: the store is busy",
     ]
+
+
+@pytest.mark.parametrize("words", [("status",), ("sync", "--wait")])
+def test_the_status_and_the_wait_show_warnings(shell: Shell, front: FrontDouble, words: tuple[str, ...]) -> None:
+    stacks = (replace(SYNCED.stacks[0], warnings=("compose.yaml:7: a pipe hides failures",)),)
+    front.source.states = deque([replace(SYNCED, stacks=stacks)])
+    result = shell.skep("source", *words)
+    assert (result.code, result.out.splitlines()[-1]) == (0, "Warning: compose.yaml:7: a pipe hides failures")

@@ -73,6 +73,7 @@ def status_lines(view: View) -> Iterator[str]:
     )
     if view["stacks"]:
         yield from ("", *show_whole(stack_table(view["stacks"])))
+    yield from (plain(f"Warning: {warning}") for stack in view["stacks"] for warning in stack.get("warnings", ()))
 
 
 def plan_lines(plan: View) -> Iterator[str]:

@@ -9,6 +9,7 @@ from enum import StrEnum
 
 from skep.model.commit import CommitInfo
 from skep.model.views import PlanView
+from skep.model.volumes import VolumeSwap
 
 IMAGE_WAIT_S = 1800.0
 """A stack waits this long for a missing image, since a push often comes before its build."""
@@ -75,12 +76,16 @@ class SourcePause:
 
 @dataclass(frozen=True, slots=True)
 class SourceStackView:
-    """A stack of the source. `commit` is the one that last changed it. `detail` explains the `state`."""
+    """A stack of the source. `commit` is the one that last changed it. `detail` explains the `state`.
+
+    `warnings` are those about its files in the newest commit, such as keys that are ignored.
+    """
 
     name: str
     state: SyncState
     commit: str
     detail: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +168,7 @@ class StackSync:
     undone: the commit that skep has rolled back, until the next deploy.
     commits: of the versions in the stack's history, by the hash of their contents.
     heirs: the new stacks that may be this removed one under another name, and have yet to succeed.
+    warnings: those of the stack reader about its files in the newest commit.
     """
 
     state: SyncState
@@ -177,6 +183,7 @@ class StackSync:
     undone: str = ""
     commits: Mapping[str, str] = field(default_factory=dict)
     heirs: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +195,7 @@ class SourceRecord:
     requests, served: count users' requests for a poll, and those that a poll has followed.
     retries: a user has asked to try the failed stacks again.
     outage: the error of the last poll. Polls have failed since `outage_s`.
+    swap: the backed-up volumes that the branch has dropped, and the empty ones that it adds. Their stacks are held.
     """
 
     commit: CommitInfo | None = None
@@ -203,3 +211,4 @@ class SourceRecord:
     retries: bool = False
     outage: str = ""
     outage_s: float = 0.0
+    swap: VolumeSwap = field(default_factory=VolumeSwap)

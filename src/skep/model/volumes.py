@@ -29,6 +29,29 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 
 
 @dataclass(frozen=True, slots=True)
+class VolumeUse:
+    """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It and `node` may be unknown."""
+
+    volume: str
+    stack: str
+    mount: str = ""
+    node: str = ""
+
+    @property
+    def key(self) -> str:
+        """The volume's key in the stack's file, as far as its full name shows it."""
+        return self.volume.removeprefix(f"{self.stack}_")
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSwap:
+    """A change that takes the `dropped` volumes out of use, and starts the `added` ones empty."""
+
+    dropped: tuple[VolumeUse, ...] = ()
+    added: tuple[VolumeUse, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Pin:
     """The stored place of a volume. The fields after `node_id` find its machine again if that gets a new node.
 

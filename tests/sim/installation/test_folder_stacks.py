@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from skep.cli.errors import CommandError, ConnectionLostError, NoServerError
 from skep.cli.install import stacks
 from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
 from skep.installation.stack_files import read_stacks
+from skep.model.spec import Key
 from skep.model.views import Caller
 from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
@@ -361,3 +363,27 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
         CommandError, match=r"(?s)was rolled back.*has not gone back.*`skep stack restore shop --at \w+`"
     ):
         wait.wait_for(laptop, [wait.Goal(change.key, change.generation, own=True)], 300)
+
+
+def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
+    def write(stack: str, key: str, **volume: str) -> None:
+        laptop.write(stack, top={"volumes": {key: volume}}, web=WEB | {"volumes": [f"{key}:/data"]})
+
+    write("shop", "data")
+    assert "would start empty" not in laptop.plan()
+    laptop.install()
+    write("shop", "files")
+    assert "would no longer be used. Add `name: shop_data` to volume files of stack shop" in laptop.plan()
+    write("shop", "data")
+    write("store", "data")
+    assert "would start empty" not in laptop.plan()
+
+    shutil.rmtree(laptop.folder.stacks_path / "shop")
+    assert laptop.plan().startswith("Warning: the folder lacks stack shop. If it was renamed, store_data would start")
+    print(laptop.plan())
+    laptop.run(laptop.project.core.commands.delete(Key.parse("stack/shop"), Caller("bob")))
+    laptop.run(laptop.project.settle())
+    assert "Add `name: shop_data` to volume data of stack store" in laptop.plan()
+    print(laptop.plan())
+    write("store", "data", name="shop_data")
+    assert "would start empty" not in laptop.plan()

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.errors import RefusedError
+from skep.model.errors import Fault, RefusedError
 from skep.model.spec import StackSpec
 from tests.fakes.engine import FakeEngine
 from tests.sim.source.followed import BAD, BOB, INTERVAL_S, UNBUILT, Followed, play, scenario, stack
@@ -294,3 +294,23 @@ async def test_a_paused_stack_gets_its_commit_when_it_resumes(site: Followed) ->
     await site.core.commands.resume(SHOP, BOB)
     await site.sleep(60)
     assert (await site.result(), site.images()) == ("synced", {"web": "web:2"})
+
+
+@scenario
+async def test_the_readers_warnings_follow_each_commit(site: Followed) -> None:
+    async def push(*messages: str) -> tuple[str, ...]:
+        commit = site.git.commits[site.git.push(ONE)]
+        warnings = tuple(Fault(message, file="compose.yaml") for message in messages)
+        site.git.commits[commit.info.id] = replace(
+            commit, stacks={"shop": replace(commit.stacks["shop"], warnings=warnings)}
+        )
+        assert await site.result() == "synced"
+        return (await site.source.view()).stacks[0].warnings
+
+    assert await push("a pipe") == ("compose.yaml: a pipe",)
+    assert await push("a pipe", "ignored") == ("compose.yaml: a pipe", "compose.yaml: ignored")
+    assert "warning: compose.yaml: ignored" in (await site.source.plan()).stacks[0].notes
+    assert (await push(), await site.generation()) == ((), 1)
+    events = [event for event in site.core.event_log.since(0, "source/managers") if event.reason == "CommitWarning"]
+    assert [event.message for event in events] == ["compose.yaml: a pipe", "compose.yaml: ignored"]
+    assert "has 5 more, which `skep source plan` shows" in (await push(*map(str, range(25))))[-1]

@@ -22,9 +22,12 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
+from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
+from skep.planner.volumes.swaps import keeping_advice, swap_cause, volume_uses
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
+from skep.specs.stack_service import workload_of
 
 T = TypeVar("T")
 
@@ -78,6 +81,27 @@ class _Comparison:
     def by_hand(self, name: str) -> str:
         """The change that someone has made since the last delivery, if any."""
         return plain(self._last[name].replaced) if name in self._last else ""
+
+    def swap_warnings(self, client: Client) -> Iterator[str]:
+        """Warn if the folder lacks a stack that has data, and gives another one empty volumes, as a rename does."""
+        stacks = (view for view in self._views.values() if view["kind"] == "stack" and view["name"] not in self._stacks)
+        owners = {row["id"]: view["name"] for view in stacks for row in view["members"]}
+        specs = [workload_of(service, spec.name, "") for spec in self.specs for service in spec.contents.services]
+        if not (owners and (uses := volume_uses(specs))):
+            return
+        volumes = {view["name"]: view["services"] for view in client.get("/v1/volumes")["volumes"]}
+        added = tuple(use for volume, use in uses.items() if volume not in volumes)
+        dropped = tuple(
+            VolumeUse(volume, owners[services[0]])
+            for volume, services in volumes.items()
+            if services and owners.keys() >= {*services} and volume not in uses
+        )
+        if added and dropped:
+            old = " ".join(sorted({use.stack for use in dropped}))
+            yield plain(
+                f"Warning: the folder lacks stack {old}. If it was renamed, {swap_cause(VolumeSwap(dropped, added))}. "
+                f"{keeping_advice(VolumeSwap(dropped, added))}, and run `skep stack rm {old}` before the install"
+            )
 
     def notes(self) -> Iterator[str]:
         """Name all that differs from the folder and stays."""
@@ -157,10 +181,10 @@ def plan_stacks(
         return _uncompared(stacks, adopt, "")
     try:
         found = _Comparison(client, stacks)
+        lines = [*found.swap_warnings(client)]
     except CommandError as error:
         return _uncompared(stacks, adopt, str(error))
     needs = needs_of(found.specs)
-    lines = []
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")

@@ -1,5 +1,6 @@
 """Builds the parts that deploy an installation's stacks from git."""
 
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -14,6 +15,7 @@ from skep.controller.source.driver import SYNCS, SourceDriver, SourceParts
 from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.source import Source
+from skep.controller.source.volumes import SourceVolumes
 from skep.model.errors import RefusedError
 from skep.model.overview import ProblemView
 from skep.model.source import SourcePause
@@ -24,7 +26,14 @@ from skep.planner.source.reports import advised, problems
 class SourceFeature(Feature):
     """Deploys from git. Only an installed server with `[source]` has this feature."""
 
-    def __init__(self, core: Core, objects: Objects, servers: InstalledServers, observer: StackObserver) -> None:
+    def __init__(
+        self,
+        core: Core,
+        objects: Objects,
+        servers: InstalledServers,
+        observer: StackObserver,
+        with_backups: Callable[[str], Collection[str]],
+    ) -> None:
         own = core.options.installed
         options = core.options.source
         git = core.world.source
@@ -36,7 +45,8 @@ class SourceFeature(Feature):
         changes = StackChanges(
             objects.commands, objects.dry_runs, objects.stacks, core.mounts, core.repositories, options.prune
         )
-        parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock)
+        volumes = SourceVolumes(own.name, core.catalog, core.pins, with_backups)
+        parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock, volumes)
         self._driver = SourceDriver(parts, core.supervisor)
         self.source = Source(parts, self._driver)
 

@@ -87,7 +87,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
     source = None
     if installation and options.source:
         observer = StackObserver(deliveries, core.status, urls.urls)
-        source = SourceFeature(core, objects, installation.servers, observer)
+        source = SourceFeature(core, objects, installation.servers, observer, backups.last_good)
     features = Features(
         core, backups, sets, drains, doctor, urls, maintenance, alerts, objects, pause, deliveries, installation, source
     )

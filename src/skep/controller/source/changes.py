@@ -128,15 +128,18 @@ class StackChanges:
         return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
 
     async def deploy(self, stacks: Sequence[CheckedStack], by: Caller, generations: Mapping[str, int]) -> list[str]:
-        """Apply the stacks, and return the notes about data. A change by hand since `generations` wins."""
+        """Apply the stacks, and return the notes of their plans. A change by hand since `generations` wins."""
         options = ApplyOptions(
             marks={stack.name: stack.mark for stack in stacks},
             if_generations={str(Key(Kind.STACK, stack.name)): generations[stack.name] for stack in stacks},
             cached_images=True,
         )
         changes = await self.commands.apply([stack.file for stack in stacks], by, options)
-        pairs = zip(stacks, changes, strict=True)
-        return [f"{change.key}: {note}" for stack, change in pairs for note in (*stack.notes, *change.notes)]
+        return [
+            f"{change.key}: {note}"
+            for stack, change in zip(stacks, changes, strict=True)
+            for note in (*stack.notes, *change.notes, *(change.stack.notes if change.stack else ()))
+        ]
 
     # --- Removals
 

@@ -15,15 +15,17 @@ from skep.controller.repository.site_pause import SitePause
 from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
 from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
+from skep.controller.source.volumes import SourceVolumes
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError
 from skep.model.errors import NotFoundError, UnavailableError, shortened
 from skep.model.installed import ExpectedServers
 from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncState
 from skep.model.views import Caller
 from skep.planner.explain.installed_problems import is_installing
-from skep.planner.source import commits, progress
+from skep.planner.source import commits, progress, swaps
 from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, StackStates, Syncs
 from skep.planner.source.reports import title
+from skep.specs.hidden_values import HiddenValues
 
 SYNCS = "the deploys from git"
 """The name under which the supervisor reports errors of this work."""
@@ -47,6 +49,7 @@ class SourceParts:
     installed: Callable[[], Awaitable[ExpectedServers]]
     site_pause: SitePause
     clock: ports.Clock
+    volumes: SourceVolumes
 
     async def awaits_install(self, record: SourceRecord) -> bool:
         """Whether the source must wait for `skep install`.
@@ -145,19 +148,24 @@ class SourceDriver:
     async def _store(self, syncs: Syncs, states: StackStates, is_active: bool) -> SourceRecord:
         """Store the syncs. Add the work of the newest commit, unless a request has come since its poll."""
         setup = (await self._parts.installed()).setup
+        volumes = await self._parts.volumes.facts(self._newest) if isinstance(self._newest, Commit) else None
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
             stored = replace(stored, stacks=syncs)
             is_current = is_active and not stored.paused and stored.requests == self._served
-            return self._with_poll(stored, states, setup) if is_current else stored
+            return self._with_poll(stored, states, setup, volumes) if is_current else stored
 
         return await self._records.change(caught_up)
 
-    def _with_poll(self, record: SourceRecord, states: StackStates, setup: Mapping[str, str]) -> SourceRecord:
+    def _with_poll(
+        self, record: SourceRecord, states: StackStates, setup: Mapping[str, str], volumes: swaps.VolumeFacts | None
+    ) -> SourceRecord:
         """Add the last poll's result to the record: an outage, a refused commit, or a commit's work."""
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
         record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
         if isinstance(self._newest, Commit):
+            assert volumes is not None
+            record = swaps.with_swap(record, self._newest, states, volumes)
             return commits.accepted(record, self._newest, states, setup, prune=self._parts.options.prune)
         return commits.refused(record, self._newest) if self._newest else record
 
@@ -180,6 +188,9 @@ class SourceDriver:
         if is_retry_due:
             self._retry_s = now_s + RETRY_S
         for names, start in work.items():
+            if blocked := swaps.swap_block(record.swap, names):
+                await self._note(names, blocked)
+                continue
             was_blocked = syncs[names[0]].detail or names[0] in failing
             if is_retry_due or not was_blocked:
                 with self._supervisor.guard(SYNCS, names[0]):
@@ -197,8 +208,9 @@ class SourceDriver:
             await self._note(names, blocked_by(error, stacks))
             return
         await self._note(names, None)
+        hidden = HiddenValues.of(*(stack.spec for stack in stacks))  # viewers read the events
         for note in notes:
-            await self._records.announce("CommitNote", note)
+            await self._records.announce("CommitNote", hidden.removed_from(note))
 
     async def _remove(self, name: str, states: StackStates, by: Caller) -> None:
         blocked = None

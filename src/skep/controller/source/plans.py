@@ -11,6 +11,7 @@ from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, Sta
 from skep.planner.source.commits import accepted, assigned, heirs_text
 from skep.planner.source.progress import DUE, GONE, Obstacle, StackStates, Syncs, followed
 from skep.planner.source.reports import hold_text
+from skep.planner.source.swaps import swap_block, with_swap
 from skep.planner.stacks.delivery import needs_of
 
 _WAITS = {
@@ -28,26 +29,31 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     record = await parts.records.get()
     states = await parts.observer.observe()
     before = followed(record.stacks, states, now_s)
-    after = accepted(replace(record, stacks=before), commit, states, (await parts.installed()).setup, prune=prune)
+    swapped = with_swap(replace(record, stacks=before), commit, states, await parts.volumes.facts(commit))
+    after = accepted(swapped, commit, states, (await parts.installed()).setup, prune=prune)
     syncs = followed(assigned(before, commit, states, prune=prune, retries=True), states, now_s)
     needs = needs_of([stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE])
     plans = []
     for name, sync in syncs.items():
-        if name in needs:
+        is_due = name in needs or sync.state is SyncState.REMOVING
+        if is_due and (blocked := swap_block(after.swap, [name])):
+            plan = SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults)
+        elif name in needs:
             makers = [commit.stacks[other] for other in sorted(needs[name] - {name})]
             plan = await _deploy(parts.changes, commit.stacks[name], makers)
-            warnings = (f"warning: {warning}" for warning in commit.stacks[name].warnings)
-            plans.append(replace(plan, notes=(*_history_notes(before.get(name), sync), *plan.notes, *warnings)))
+            plan = replace(plan, notes=(*_history_notes(before.get(name), sync), *plan.notes))
         elif sync.state is SyncState.REMOVING:
-            plans.append(await _removal(parts.changes, name))
+            plan = await _removal(parts.changes, name)
         else:
-            plans.append(_untouched(commit, name, sync))
+            plan = _untouched(commit, name, sync)
+        warnings = commit.stacks[name].warnings if name in commit.stacks else ()
+        plans.append(replace(plan, notes=(*plan.notes, *(f"warning: {warning}" for warning in warnings))))
     failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
     plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
-    notes = [*_rename_notes(syncs, states)]
+    notes = [] if after.swap.added else [*_rename_notes(syncs, states)]
     if record.paused:
         notes.append("the source is paused: nothing changes until `skep source resume`")
-    return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after.held), after.needs_install, tuple(notes))
+    return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after), after.needs_install, tuple(notes))
 
 
 async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:

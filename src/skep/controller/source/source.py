@@ -30,7 +30,8 @@ class Source:
         if state in (SourceState.SYNCING, SourceState.SYNCED) and await self._parts.awaits_install(record):
             detail = "skep reads the branch once `skep install` has succeeded. If none is running, run it again"
         stacks = (
-            SourceStackView(name, sync.state, sync.commit.id, sync.detail) for name, sync in record.stacks.items()
+            SourceStackView(name, sync.state, sync.commit.id, sync.detail, sync.warnings)
+            for name, sync in record.stacks.items()
         )
         return SourceView(
             url=options.url,

@@ -6,7 +6,7 @@ A stack's *mark* identifies its content. The *heirs* of a removed stack are new 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError
+from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
 from skep.model.errors import shortened
 from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
 from skep.planner.source.progress import (
@@ -20,6 +20,9 @@ from skep.planner.source.progress import (
     moved,
     reconsidered,
 )
+
+WARNINGS_MAX = 20
+"""The most warnings that are stored for a stack. All stacks share one document in the store."""
 
 _BEGUN = (SyncState.WAITING, SyncState.DEPLOYING)
 """The states of a deploy that has begun. `pending` is none: each commit gives it to stacks refused long ago."""
@@ -77,7 +80,8 @@ def assigned(syncs: Syncs, commit: Commit, states: StackStates, *, prune: bool, 
         new = replace(unknown, generation=stack.generation, uid=old.uid, undone=old.undone, commits=old.commits)
         if name in commit.stacks:
             new = replace(new, mark=commit.stacks[name].mark)
-            after[name] = _declared(old, new, stack, retries)
+            # An ignored key changes no mark, so the warnings follow each commit.
+            after[name] = replace(_declared(old, new, stack, retries), warnings=_warnings(commit.stacks[name]))
         elif name in commit.unreadable:
             new = moved(new, SyncState.FAILED, "; ".join(map(str, commit.unreadable[name])))
             after[name] = old if (old.mark, old.detail) == (new.mark, new.detail) else new
@@ -85,6 +89,14 @@ def assigned(syncs: Syncs, commit: Commit, states: StackStates, *, prune: bool, 
             after[name] = _removed(old if old.state in GONE else replace(new, undone=""), prune, retries)
     leaving = (name for name, sync in after.items() if sync.state is SyncState.REMOVING and states[name].exists)
     return after | {name: _with_heirs(after[name], after, commit.info) for name in leaving}
+
+
+def _warnings(stack: CommitStack) -> tuple[str, ...]:
+    """The reader's warnings about a stack, as many as the record has room for."""
+    texts = [shortened(str(warning), DETAIL_MAX) for warning in stack.warnings[:WARNINGS_MAX]]
+    if more := len(stack.warnings) - len(texts):
+        texts.append(f"{stack.file} has {more} more, which `skep source plan` shows")
+    return tuple(texts)
 
 
 def _declared(old: StackSync, new: StackSync, stack: StackState, retries: bool) -> StackSync:

@@ -1,6 +1,6 @@
 """Words the state of the source, its problems and its events."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 from skep.model.commit import CommitInfo
@@ -10,7 +10,9 @@ from skep.planner.explain.installed_problems import INSTALL, in_installation
 from skep.planner.explain.messages import EventText
 from skep.planner.explain.object_problems import listing
 from skep.planner.source.progress import BUSY, is_refused
+from skep.planner.source.swaps import held_stacks, swap_advice, swap_text
 from skep.planner.stacks.deploy import TOLERATED_S
+from skep.planner.volumes.swaps import swap_cause
 
 SOURCE = "source"
 """The kind of its problems and events. Their subject is the installation."""
@@ -39,8 +41,11 @@ def _short(commit: str) -> str:
     return f"commit {commit[:8]}"
 
 
-def hold_text(held: Sequence[str]) -> str:
-    """Why a commit changes nothing, or "" without held removals."""
+def hold_text(record: SourceRecord) -> str:
+    """Why a commit changes nothing, or "" without held removals. A swap of volumes must be settled first."""
+    held = record.held
+    if held and record.swap.added:
+        return swap_text(record.swap)
     way = "If that is meant, remove them with `skep stack rm`, and the rest of the commit follows"
     return f"the commit removes more than half of the source's stacks: {', '.join(held)}. {way}" if held else ""
 
@@ -59,20 +64,25 @@ def state_of(record: SourceRecord) -> tuple[SourceState, str]:
 def _result(record: SourceRecord) -> tuple[SourceState, str]:
     """The state of the newest commit, whatever the pauses and outages."""
     if record.refusal or record.held:
-        return SourceState.FAILED, record.refusal or hold_text(record.held)
+        return SourceState.FAILED, record.refusal or hold_text(record)
     if busy := [name for name, sync in record.stacks.items() if sync.state in BUSY]:
         return SourceState.SYNCING, f"waiting for {listing(busy)}"
+    if record.swap.added:
+        return SourceState.FAILED, swap_text(record.swap)
     if failed := [name for name, sync in record.stacks.items() if sync.state in (SyncState.FAILED, SyncState.HELD)]:
         return SourceState.FAILED, f"{listing(failed)} did not succeed"
     return SourceState.SYNCED, ""
 
 
 def events(before: SourceRecord, after: SourceRecord) -> Iterator[EventText]:
-    """The events of a new commit, and of its success. Failures and pauses have the events of their problems."""
+    """The events of a new commit, its new warnings and its success. Failures and pauses have those of problems."""
     if after.commit is None:
         return
     if is_new := after.commit != before.commit:
         yield EventText("CommitRead", f"{title(after.commit)} (by {after.commit.author})")
+    for name, sync in after.stacks.items():
+        known = before.stacks[name].warnings if name in before.stacks else ()
+        yield from (EventText("CommitWarning", warning) for warning in sync.warnings if warning not in known)
     if _result(after)[0] is SourceState.SYNCED and (is_new or _result(before)[0] is not SourceState.SYNCED):
         yield EventText("CommitSynced", title(after.commit))
 
@@ -86,6 +96,8 @@ def problems(site: str, record: SourceRecord, now_s: float) -> Iterator[ProblemV
     A failed deploy that was not rolled back has the problems of its stack, and none here.
     """
     yield from _own_problems(site, record, now_s)
+    held = held_stacks(record.swap)  # one problem covers these
+    record = replace(record, stacks={name: sync for name, sync in record.stacks.items() if name not in held})
     syncs = record.stacks.values()
     failed = {sync.commit.id for sync in syncs if is_refused(sync)} | {sync.undone for sync in syncs if sync.undone}
     yield from (_failure(site, record, commit) for commit in sorted(failed))
@@ -129,7 +141,11 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
         problem = _problem(site, "SourceUnreachable", "skep cannot read the branch, so no push is deployed", advice)
         attention = Attention.NEEDS_YOU if now_s - record.outage_s >= OUTAGE_S else Attention.UNDER_WAY
         yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")
-    if record.commit and (error := record.refusal or hold_text(record.held)):
+    if record.swap.added:
+        cause = f"a push is held, because {swap_cause(record.swap)}"
+        yield _problem(site, "VolumeReplaced", cause, swap_advice(record.swap))
+    hold = "" if record.swap.added else hold_text(record)
+    if record.commit and (error := record.refusal or hold):
         reason = "CommitHeld" if record.held else "CommitRefused"
         cause = f"{_short(record.commit.id)} changes no stack"
         problem = _problem(site, reason, cause, "Push a correction.")

@@ -1026,6 +1026,7 @@ export interface SourceStackView {
   state: SyncState;
   commit: string;
   detail: string;
+  warnings: Array<string>;
 }
 
 export type SourceState = "syncing" | "synced" | "failed" | "unreachable" | "paused";

@@ -24,13 +24,18 @@ const STACKS = {
     { title: "State", class: "state", cell: syncBadge },
     { title: "Last changed in", class: "labelled", cell: ({ commit }) => commitCode(commit) },
     { title: "Deployed from", class: "labelled", cell: ({ name }) => commitCode(store.stacks.get(name)?.commit) },
-    { title: "Detail", class: "notes", cell: ({ detail }) => detail },
+    { title: "Detail", class: "notes", cell: notes },
   ],
   key: ({ name }) => name,
   text: ({ name, state, commit }) => [name, state, commit].join(" "),
   isHealthy: ({ state }) => state === "synced",
   empty: "skep has read no stack from the branch.",
 };
+
+/** @param {SourceStackView} stack */
+function notes({ detail, warnings }) {
+  return [detail, ...warnings.map((warning) => `Warning: ${warning}`)].filter(Boolean).join(" · ");
+}
 
 /** @param {string} _argument @param {AbortSignal} signal */
 export function render(_argument, signal) {
