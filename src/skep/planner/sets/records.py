@@ -75,7 +75,8 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
         return document if is_older else replace(document, last_proof=transfer)
     # A restore shows that its set is good too. After a rebuild, that is all that the store knows.
     is_newer = good is None or (good.set_s < transfer.set_s and not is_future(transfer.set_s, transfer.ended_s))
-    is_news = transfer.kind is StackTransferKind.BACKUP or is_newer
+    is_same = good is not None and good.set_id == transfer.set_id  # its seal has a rounded time, which may be later
+    is_news = transfer.kind is StackTransferKind.BACKUP or (is_newer and not is_same)
     return replace(document, last_good=transfer, lost_with="") if is_news else document
 
 
