@@ -7,6 +7,7 @@ from skep.model.overview import ProblemView
 from skep.model.spec import Key
 from skep.model.views import Caller
 from skep.model.volumes import pins_of, volumes_on
+from skep.planner.volumes.sites import pin_to
 from tests.fakes.engine import FakeEngine
 from tests.fakes.swarm import SimNode
 from tests.sim.controller import managers, workers
@@ -32,6 +33,12 @@ class Database(Project):
     async def let_machines_stay_dead(self) -> None:
         self.sim.node_endpoints["managers"] = "sim://{hostname}"
         await self.core.commands.free(Key.parse("group/workers"), Caller("ann"))
+
+    async def pin_apart(self, *volumes: str) -> None:
+        """Before the first deploy, give each volume a worker of its own. skep would keep a stack's together."""
+        nodes = (node for node in await self.manager.nodes() if node.role == "worker")
+        for volume, node in zip(volumes, nodes, strict=False):
+            await self.core.pins.change("managers", self.manager, volume, pin_to(volume, node, labelled=True))
 
     @property
     def workers(self) -> list[SimNode]:

@@ -51,14 +51,16 @@ from skep.model.volumes import (
 )
 from skep.planner.backups.members import members_of
 from skep.planner.backups.records import old_copies_by_node
+from skep.planner.backups.targets import spare_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
-from skep.planner.volumes.changes import require_settled
+from skep.planner.volumes.changes import require_settled, survey_of
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
 from skep.planner.volumes.pins import (
     ServicePins,
     UnplacedVolume,
     VolumePresence,
     first_node,
+    is_stranded,
     linked,
     pinned_by,
     service_pins,
@@ -423,7 +425,7 @@ class Pins:
         pins = [site_of(data, other).pin for other in volumes - {volume}]
         beside = {pin.node_id for pin in pins if pin and not pin.exempt}
         was_deployed = volume in user.was_deployed or bool(data.users(volume))
-        found = first_node(UnplacedVolume(volume, user.service, sharers, beside, was_deployed), data, seen)
+        found = first_node(UnplacedVolume(volume, user.service, sharers, beside, was_deployed, specs), data, seen)
         if not isinstance(found, Node):
             return found
         has_run = any(task.container_id for service in data.users(volume) for task in data.tasks_of(service))
@@ -434,6 +436,12 @@ class Pins:
                 return new
         return pin_to(volume, found, labelled=True)
 
+    async def _spare_node(self, user: VolumeUser) -> str:
+        """The node that the advice names for a restore of the workload's volumes. This reads the whole Swarm."""
+        data = await self.read(user.cluster, user.manager)
+        survey = survey_of(data, await self.declared(user.cluster), await self.sites(user.cluster, data))
+        return spare_node(survey, user.spec)
+
     async def _plan_after(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
         """The plan that makes these changes, with the pins and the status that the service has after them."""
         if user.cluster in self.shared:
@@ -441,7 +449,8 @@ class Pins:
         data = _after(data, changes)
         live = next((service for service in data.services if service.name == user.spec.name), None)
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
-        pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes))
+        spare = await self._spare_node(user) if any(map(is_stranded, found)) else ""
+        pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes), spare)
         documents = (self.transfers.document(user.cluster, mount.source) for mount in user.spec.mounts)
         warnings = {document.volume: trouble for document in documents if (trouble := unread_warning(document))}
         covered = await self.policies(user.cluster, [user.spec]) if warnings else {}

@@ -262,7 +262,10 @@ class Limits:
 class VolumeTrouble:
     """A condition of a service that is due to one of its volumes, with the texts of its problem.
 
-    stranded: the service's volumes whose node is down or has left the Swarm.
+    stranded: the service's volumes whose node is down or has left the Swarm. Only with these, it also has:
+    stack: the service's stack, if any.
+    spare_node: the best node on which to restore them, or "" if none fits.
+    last_resort: the advice that follows a restore's, on how to go on without the data.
     """
 
     type: "ConditionType"
@@ -271,6 +274,15 @@ class VolumeTrouble:
     advice: str
     command: str = "skep volume ls"
     stranded: tuple[str, ...] = ()
+    stack: str = ""
+    spare_node: str = ""
+    last_resort: str = ""
+
+    @property
+    def text(self) -> str:
+        """The message of its condition, which knows no backups."""
+        restore = "To restore a backup on another node, see `skep status`." if self.last_resort else ""
+        return " ".join(filter(None, (f"{self.cause}.", self.advice, restore, self.last_resort)))
 
 
 FEW_ENGINES = 16

@@ -85,11 +85,8 @@ def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str
     """Describe the machines with pinned volumes, and the ways to move, restore or give up the data."""
     volume = _only({volume for member in members for volume in member.volumes})
     ways = [_way_to_move([member for member in members if member.healthy], way_to_room)]
-    if sick := {volume for member in members if not member.healthy for volume in member.volumes}:
-        ways.append(
-            f"If it is beyond repair, restore a backup: `skep volume restore {_only(sick)} --node NODE`, or "
-            "`skep stack restore STACK --node NODE` if its stack is backed up as one"
-        )
+    if any(not member.healthy for member in members):
+        ways.append("If it is beyond repair, restore a backup: `skep status` has the command, under its node")
     ways.append(
         f"To give the data up, run `skep volume rm {volume} --force`, or start without it on another node: "
         f"`skep volume pin {volume} NODE --force`"

@@ -8,7 +8,8 @@ import pytest
 from skep.model.backup_policy import BackupPolicy
 from skep.model.overview import Attention, ProblemView
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
-from skep.planner.backups.problems import volume_problems, with_backups
+from skep.planner.backups.problems import restore_commands, volume_problems, with_backups
+from skep.planner.volumes.pins import waiting
 
 HOUR_S, DAY_S = 3600, 86_400
 MONDAY_S = datetime(2026, 6, 1, 3, tzinfo=UTC).timestamp()
@@ -87,14 +88,31 @@ def test_a_half_restored_volume_is_one_lasting_problem() -> None:
 
 
 @pytest.mark.parametrize(
+    ("stack", "command"),
+    [("", "volume restore a"), ("store", "stack restore store"), ("shop", "stack restore store --stack shop")],
+)
+def test_one_command_restores_the_volumes_of_a_waiting_service(stack: str, command: str) -> None:
+    trouble = replace(waiting("", ""), stranded=("a", "b"), stack="store", spare_node="w2")
+    good = dict.fromkeys("ab", replace(at(0), stack=stack))
+    assert restore_commands("ab", good, [trouble]) == [f"skep {command} --from offsite --node w2 --wait"]
+
+
+TO_RESTORE = "To restore it on another node, and lose what was written since:"
+
+
+@pytest.mark.parametrize(
     ("volumes", "advice"),
     [
-        ("a", "The last backup of a is 5 h old. To restore it elsewhere: `skep volume restore a --node NODE`."),
+        (
+            "a",
+            f"The last backup of a is 5 h old. {TO_RESTORE} `skep volume restore a --from offsite --node NODE --wait`.",
+        ),
         ("x", "skep knows of no backup of x."),
         (
             "abx",
-            "The last backup of a is 5 h old, of b is 3 days old. To restore it elsewhere: "
-            "`skep volume restore VOLUME --node NODE`. skep knows of no backup of x.",
+            f"The last backup of a is 5 h old, of b is 3 days old. {TO_RESTORE} "
+            "`skep volume restore a --from offsite --node NODE --wait` and "
+            "`skep volume restore b --from offsite --node NODE --wait`. skep knows of no backup of x.",
         ),
     ],
 )

@@ -5,7 +5,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.engine import Compute, Node, Service, Task
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack import StackOrigin
 from skep.model.state import Health, Member, MoveAdvice
+from skep.model.volumes import with_volumes
 from skep.planner.backups.targets import after_move, movable, name_of, targets
 from skep.planner.data_holds import explain_hold
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
@@ -71,8 +74,18 @@ def test_an_ambiguous_host_name_gives_way_to_the_id() -> None:
             "xx b`. No node that stays fits yy yet: add a host",
         ),
         ((), Health.HEALTHY, "To move the data to a node that stays, run `skep volume move xx NODE`. To give"),
-        ((), Health.UNHEALTHY, "volume xx. If it is beyond repair, restore a backup: `skep volume restore xx --node"),
+        ((), Health.UNHEALTHY, "volume xx. If it is beyond repair, restore a backup: `skep status` has the"),
     ],
 )
 def test_a_hold_names_the_way_to_keep_the_data_first(advice: tuple[MoveAdvice, ...], health: Health, told: str) -> None:
     assert told in explain_hold([Member("m1", health=health, volumes=("xx",), advice=advice)], "host", "add a host")
+
+
+def test_a_volume_follows_the_others_of_its_stack() -> None:
+    def spec(name: str) -> WorkloadSpec:
+        origin = StackOrigin("shop", name, {})
+        return WorkloadSpec(name=name, image="web:1", count=1, mounts=(Mount("volume", "/v", name),), stack=origin)
+
+    nodes = [with_volumes(node("a"), {"xx"}), node("b"), with_volumes(node("c"), {"yy"})]
+    assert best(survey(nodes), "xx") == ["b", "c"]
+    assert best(replace(survey(nodes), specs=[spec("xx"), spec("yy")]), "xx") == ["c", "b"]

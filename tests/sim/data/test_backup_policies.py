@@ -185,8 +185,9 @@ def test_the_problem_of_a_lost_node_names_the_last_backup(has_backup: bool):
         assert not has_backup or await shop.transfer(TransferKind.BACKUP) is GOOD
         shop.sim.world.vanish(shop.sim.world.machines[shop.runs_on()[0]])
         advice = (await shop.problems(125))["WaitingForVolume"].advice
-        restore = f"of {VOLUME} is 2 min old. To restore it elsewhere: `skep volume restore {VOLUME} --node NODE`."
-        assert advice.endswith(restore if has_backup else f"skep knows of no backup of {VOLUME}.")
+        first = f"`skep volume restore {VOLUME} --from offsite --node machine-" if has_backup else "knows of no backup"
+        assert first in advice.partition("`skep volume pin")[0]
+        assert (f"of {VOLUME} is 2 min old" in advice) is has_backup
 
     with_repository(test)()
 

@@ -4,12 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.backup_sets import SetName
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
+from skep.model.restic import Listing, Snapshot, SnapshotKind
 from skep.model.transfers import BackupSearch, TransferKind, TransferRequest, TransferState
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
+from skep.planner.volumes.first_use import NewVolume, held_pins, search_of
 from tests.fakes.restic import SECRET, Content, SimSnapshot
+from tests.planner.backups.swarms import node
 from tests.sim.controller import workload
 from tests.sim.data.backed_up import CLUSTER, BackedUp, with_repository
 from tests.sim.database import VOLUME
@@ -143,3 +147,13 @@ async def test_an_unreadable_repository_is_a_warning_until_the_first_backup(shop
     shop.restic.repository.cut = False
     await shop.transfer(TransferKind.BACKUP)
     assert await shop.problems() == {}
+
+
+def test_data_that_a_restore_has_replaced_does_not_hide_the_set() -> None:
+    dump = Snapshot("1", VOLUME, SnapshotKind.DUMP, 1.0, "managers", "old", part_of=SetName("shop", "a"))
+    saved = Snapshot("2", VOLUME, SnapshotKind.REPLACED, 2.0, "managers", "old")
+    new = NewVolume("managers", VOLUME, "offsite", node("a"), "new")
+    assert (
+        "`skep stack restore shop --wait`"
+        in held_pins(new, search_of(new, Listing((dump, saved), "new")), ()).trouble.advice
+    )

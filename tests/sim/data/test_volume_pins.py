@@ -13,7 +13,6 @@ from skep.store.memory import MemoryStore
 from tests.sim.controller import managers, workers, workload
 from tests.sim.database import VOLUME, Database, with_database
 
-EMPTY = f"skep volume pin {VOLUME} NODE --force"
 DB = Key.parse("workload/shop_db")
 
 
@@ -53,7 +52,8 @@ async def test_the_service_waits_for_a_node_that_is_down(shop):
     problem = (await shop.problems(90))["WaitingForVolume"]
     assert problem.attention is Attention.NEEDS_YOU
     assert problem.cause == f"waits for volume {VOLUME} on node {node.host.name}, which is down"
-    assert EMPTY in problem.advice
+    [spare] = (worker.host.name for worker in shop.workers)
+    assert problem.advice.endswith(f"`skep volume pin {VOLUME} {spare} --force`.")
     assert shop.runs_on() == []
     node.host.boot()
     assert await shop.problems(90) == {}
@@ -221,11 +221,26 @@ async def test_services_that_share_volumes_share_a_node_that_suits_them_all(shop
 
 
 @with_database
-async def test_unrelated_volumes_are_spread(shop):
+async def test_the_volumes_of_a_stack_stay_together_and_stacks_are_spread(shop):
     shop.file["volumes"]["other"] = {}
-    shop.file["services"]["second"] = {**shop.db, "volumes": ["other:/data"]}
+    shop.file["services"]["a"] = {"image": "web:1", "volumes": ["other:/data"]}  # it could run on the manager
+    shop.db["depends_on"] = ["a"]
     await shop.deploy()
-    assert shop.runs_on() != shop.runs_on("shop_second")
+    shop.name = "blog"
+    await shop.deploy()
+    assert shop.runs_on("shop_a") == shop.runs_on() != shop.runs_on("blog_db") == shop.runs_on("blog_a")
+
+
+@pytest.mark.slow
+@with_database
+async def test_a_constraint_parts_the_volumes_of_a_stack_and_no_pin_moves(shop):
+    await shop.deploy()
+    home = shop.runs_on()
+    shop.file["volumes"]["other"] = {}
+    placement = {"placement": {"constraints": ["node.role==manager"]}}
+    shop.file["services"]["second"] = {"image": "web:1", "volumes": ["other:/data"], "deploy": placement}
+    await shop.deploy()
+    assert (shop.runs_on(), shop.node("shop_second").role) == (home, "manager")
 
 
 @pytest.mark.slow

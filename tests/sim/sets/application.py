@@ -56,6 +56,8 @@ class Application(Database):
         self.db["x-skep"] = {"database": "postgres", **more}
 
     async def open(self) -> None:
+        if {"data", "uploads"} <= self.file["volumes"].keys() and not self.labelled(DATA):
+            await self.pin_apart(DATA, UPLOADS)
         await self.send()
         await self.sim.converged(200)
         await self.sim.clock.sleep(3)

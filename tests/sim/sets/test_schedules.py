@@ -1,5 +1,6 @@
 """The schedules of a stack's backups and drills, their alerts, and what lists and checkups show."""
 
+import re
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -8,7 +9,7 @@ from skep.model.alerts import AlertState
 from skep.model.delivery import Delivery
 from skep.model.installed import Installed
 from skep.model.sets import Proof, StackTransfer, StackTransferKind
-from tests.sim.sets.application import BACKUP, DATA, DRILL, UPLOADS, Application, with_application
+from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 from tests.sim.site.installation import OPS
 from tests.sim.stack_files import SHOP
 
@@ -131,14 +132,28 @@ async def test_a_paused_site_lists_its_schedules_and_runs_none(app: Application)
     assert [id for id, _ in told(app) if id.startswith("stack/")] == []
 
 
-@with_alerts
-async def test_status_gives_the_restore_for_a_lost_node(app: Application) -> None:
-    await app.open()
-    await app.do(BACKUP)
-    app.sim.world.vanish(app.home(DATA))
-    app.rows.clear()
-    advice = " ".join(problem.advice for problem in (await app.problems(120)).values())
-    assert "shop_data is 2 min old. To restore it elsewhere: `skep stack restore shop --node NODE`" in advice
+@pytest.mark.parametrize("has_left", [True, False])
+def test_the_first_command_for_a_lost_node_brings_the_data_back(has_left: bool) -> None:
+    async def test(app: Application) -> None:
+        await app.open()
+        await app.do(BACKUP)
+        if has_left:
+            app.sim.world.vanish(app.home(DATA))
+        else:
+            await app.let_machines_stay_dead()
+            app.sim.world.stop(app.home(DATA))
+        app.rows.clear()
+        problems = await app.problems(120)
+        assert "shop_data is 2 min old. To restore it" in problems["WaitingForVolume"].advice
+        advice = (problem.advice for problem in problems.values() if "shop_data" in problem.advice)
+        [command] = {re.findall("`(.*?)`", text)[0] for text in advice}
+        match = re.fullmatch(r"skep stack restore shop --from (\S+) --node (\S+) --wait", command)
+        assert match, command
+        await app.do(RESTORE, repository=match[1], node=match[2], force=True)
+        assert app.serving(DATA)
+        assert app.content(DATA).rows
+
+    with_alerts(test)()
 
 
 @with_alerts

@@ -57,6 +57,7 @@ class App:
             shop.file["services"][name].setdefault("deploy", {})["placement"] = {"constraints": ["node.role==manager"]}
 
     async def open(self) -> None:
+        await self.shop.pin_apart(DATA, UPLOADS)
         self.db, self.web = await self.shop.open()
         assert self.shop.runs_on("shop_web") == [self.web.id]
         await self.shop.let_machines_stay_dead()

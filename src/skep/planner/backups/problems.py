@@ -9,10 +9,12 @@ from dataclasses import replace
 from itertools import takewhile
 
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
+from skep.model.backup_sets import restore_command
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, JobFailure, Outcome, Pruned
 from skep.model.sets import StackTransfer
+from skep.model.state import VolumeTrouble
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.clocks import is_future, last_past_s
@@ -148,24 +150,52 @@ def part_backups(backup: StackTransfer) -> list[Transfer]:
 
 
 def with_backups(
-    problem: ProblemView, volumes: Sequence[str], good: Mapping[str, Transfer], now_s: float
+    problem: ProblemView,
+    volumes: Sequence[str],
+    good: Mapping[str, Transfer],
+    now_s: float,
+    waiting: Sequence[VolumeTrouble] = (),
 ) -> ProblemView:
-    """Add to the advice how old the last backups of these volumes are, and how to restore them."""
+    """Add to the advice how old the last backups of these volumes are, and how to restore them.
+
+    `waiting` are the troubles of the services that wait for such volumes, and know a node for them.
+    """
     saved = [volume for volume in volumes if volume in good]
     unsaved = [volume for volume in volumes if volume not in good]
     sentences = [problem.advice] if problem.advice else []
     if saved:
         ages = [f"{volume} is {age_text(now_s - taken_s(good[volume]))} old" for volume in saved[:NAMES_SHOWN]]
         more = "; see `skep volume ls` for the others" if len(saved) > NAMES_SHOWN else ""
-        singles = [volume for volume in saved if not good[volume].stack]
-        ways = [f"stack restore {stack}" for stack in sorted({good[volume].stack for volume in saved} - {""})]
-        if singles:
-            ways.append(f"volume restore {'VOLUME' if len(singles) > 1 else singles[0]}")
-        commands = " and ".join(f"`skep {way} --node NODE`" for way in ways)
-        sentences.append(f"The last backup of {', of '.join(ages)}{more}. To restore it elsewhere: {commands}.")
+        commands = " and ".join(f"`{command}`" for command in restore_commands(saved, good, waiting))
+        sentences.append(f"The last backup of {', of '.join(ages)}{more}.")
+        sentences.append(f"To restore it on another node, and lose what was written since: {commands}.")
+        if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(saved)):
+            sentences.append("No other node fits its services yet: add one, or change their constraints.")
     if unsaved:
         sentences.append(f"skep knows of no backup of {listing(unsaved)}.")
     return replace(problem, advice=" ".join(sentences))
+
+
+def restore_commands(
+    volumes: Sequence[str], good: Mapping[str, Transfer], waiting: Sequence[VolumeTrouble]
+) -> list[str]:
+    """The commands that restore the last good backups of these volumes elsewhere.
+
+    A set's volumes get one command for their stack, which alone can load a dump. The other volumes of a service follow
+    its first.
+    """
+    commands: dict[str | tuple[str, ...], str] = {}
+    for volume in volumes:
+        backup = good[volume]
+        trouble = next((trouble for trouble in waiting if volume in trouble.stranded), None)
+        options = f"--from {backup.repository} --node {(trouble and trouble.spare_node) or 'NODE'} --wait"
+        if backup.stack:
+            stack = (trouble and trouble.stack) or backup.stack  # they differ after a rename
+            restore = restore_command(stack, "" if stack == backup.stack else backup.stack)
+            commands.setdefault(stack, f"{restore} {options}")
+        else:
+            commands.setdefault(trouble.stranded if trouble else (volume,), f"skep volume restore {volume} {options}")
+    return [*commands.values()]
 
 
 # --- Repositories

@@ -125,7 +125,8 @@ def _free_node(
     item = max(unpinned, key=lambda item: len(seen[item.volume].has), default=members[0])
     presence = seen[item.volume] if unpinned else VolumePresence()
     _, sharers = linked(item.volume, survey.specs)
-    new = UnplacedVolume(item.volume, next((spec.stack.body for spec in sharers if spec.stack), {}), sharers, (), False)
+    service = next((spec.stack.body for spec in sharers if spec.stack), {})
+    new = UnplacedVolume(item.volume, service, sharers, (), was_deployed=False, declared=survey.specs)
     found = first_node(new, data, presence)
     if not isinstance(found, Node):
         raise RefusedError(f"{found.cause}. {plans.ADD_NODE}")

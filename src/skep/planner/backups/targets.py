@@ -5,11 +5,12 @@ from dataclasses import replace
 
 from skep.model.engine import Node, Service, is_global
 from skep.model.runs import RUN_LABEL
-from skep.model.volumes import local_volumes, volumes_on, with_volumes, without_pins
+from skep.model.spec import WorkloadSpec
+from skep.model.volumes import kept_volumes, local_volumes, volumes_on, with_volumes, without_pins
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node
-from skep.planner.volumes.pins import linked, unmet_constraints
+from skep.planner.volumes.pins import is_stranded, linked, pinned_by, stack_mates, stack_rank, unmet_constraints
 from skep.planner.volumes.sites import SwarmData
 
 
@@ -23,13 +24,15 @@ def movable(survey: VolumeSurvey, node_id: str) -> Iterator[tuple[str, ...]]:
         yield volumes
 
 
-def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple[list[Node], str]:
+def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node | None) -> tuple[list[Node], str]:
     """The other nodes that suit all services of the volumes, the best first, or else the reason why there is none.
 
-    Nodes with the source's role, manager or worker, come first, and among them those with the fewest pinned volumes.
+    The node of their stack's other volumes comes first. Then come the nodes with the source's role, manager or worker,
+    and among them those with the fewest pinned volumes. `source` is None if it has left the Swarm.
     """
     data = survey.data
-    nodes = [node for node in data.nodes if node.id != source.id and node.state == "ready" and is_open(node)]
+    source_id = source.id if source else ""
+    nodes = [node for node in data.nodes if node.id != source_id and node.state == "ready" and is_open(node)]
     if not nodes:
         return [], "there is no other active node"
     users = [replace(service, spec=without_pins(service.spec, volumes)) for service in _followers(data, volumes)]
@@ -46,7 +49,27 @@ def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple
     if not nodes:
         names = {service.name for service in users} | {spec.name for spec in declared}
         return [], f"no other active node suits {', '.join(sorted(names))}"
-    return sorted(nodes, key=lambda node: (node.role != source.role, len(volumes_on(node)))), ""
+    mates = stack_mates(volumes, survey.specs)
+
+    def rank(node: Node) -> tuple[object, ...]:
+        has_other_role = source is not None and node.role != source.role
+        return stack_rank(node, mates, data.pins), has_other_role, len(volumes_on(node))
+
+    return sorted(nodes, key=rank), ""
+
+
+def spare_node(survey: VolumeSurvey, spec: WorkloadSpec) -> str:
+    """The best node on which to restore the workload's stranded volumes, as a word for a command. "" if none fits.
+
+    The restore of a stack gives one node all its stranded volumes, so a node that suits them all comes first.
+    """
+    own = [volume for volume in kept_volumes(spec) if is_stranded(survey.site(volume))]
+    others = {volume for mate in stack_mates(own, survey.specs) for volume in pinned_by(mate)}.difference(own)
+    together = [*own, *sorted(volume for volume in others if is_stranded(survey.site(volume)))]
+    for volumes in (together, own) if own else ():
+        if nodes := targets(survey, volumes, survey.site(own[0]).node)[0]:
+            return name_of(nodes[0], survey.data.nodes)
+    return ""
 
 
 def _followers(data: SwarmData, volumes: Collection[str]) -> list[Service]:

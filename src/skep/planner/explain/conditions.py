@@ -184,7 +184,7 @@ def conditions(
     if volume and not any(c.type is volume.type for c in stated):
         if volume.type is ConditionType.WAITING_FOR_VOLUME:  # the reason why Swarm finds no node
             stated = [c for c in stated if c.type is not ConditionType.UNPLACEABLE]
-        stated.append(Condition(volume.type, True, volume.reason, f"{volume.cause}. {volume.advice}"))
+        stated.append(Condition(volume.type, True, volume.reason, volume.text))
     if observed.drifted:
         stated.append(Condition(ConditionType.DRIFTED, True, *observed.drifted))
     if desired.undone:

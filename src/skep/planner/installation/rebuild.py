@@ -5,7 +5,6 @@ of a *set*, which is one backup of a whole stack, or of a single volume's snapsh
 """
 
 import math
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -18,7 +17,7 @@ from skep.model.rebuild import Fill
 from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
 from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.volumes import backup_policies, volumes_on
+from skep.model.volumes import backup_policies, volumes_on, with_volumes
 from skep.planner.backups.clocks import future_text, is_future
 from skep.planner.backups.database_files import Mismatch, set_mismatches, snapshot_mismatches
 from skep.planner.backups.members import members_of, services_of
@@ -29,7 +28,7 @@ from skep.planner.sets.choice import is_taken_by, newest_set, passed_over, sets_
 from skep.planner.sets.gaps import host_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
-from skep.planner.volumes.pins import linked, pinned_by, unmet_constraints
+from skep.planner.volumes.pins import linked, pinned_by, stack_mates, stack_rank, unmet_constraints
 
 # --- The folder alone
 
@@ -251,7 +250,7 @@ def _places(findings: RebuildFacts, sources: Mapping[str, Fill]) -> tuple[dict[s
         kept = sorted(together.intersection(findings.holders))
         if beside := [node for node in fitting if all(node.id in findings.holders[other] for other in kept)]:
             own = {other: sources[other] for other in together if other in sources}
-            places |= dict.fromkeys(own, _best_node(findings, own, beside, Counter(places.values())).id)
+            places |= dict.fromkeys(own, _best_node(findings, own, beside, places).id)
         elif fitting:
             faults.append(f"volume {volume} must be beside {', '.join(kept)}, where its services cannot run")
         else:
@@ -261,20 +260,25 @@ def _places(findings: RebuildFacts, sources: Mapping[str, Fill]) -> tuple[dict[s
     return places, faults
 
 
-def _best_node(findings: RebuildFacts, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
-    """Choose the node for volumes that belong together. `given` counts those that each node has got so far.
+def _best_node(
+    findings: RebuildFacts, sources: Mapping[str, Fill], nodes: Sequence[Node], places: Mapping[str, str]
+) -> Node:
+    """Choose the node for volumes that belong together. `places` has the nodes that others have got so far.
 
-    A node on which a copy has begun comes first, then the host of the same name as before, at which DNS may point, and
-    then the one with the fewest volumes.
+    A node on which a copy has begun comes first, then the host of the same name as before, at which DNS may point,
+    then the one that is best for their stack, and then the one with the fewest volumes.
     """
     partial = {id for volume in sources for id in findings.partial.get(volume, ())}
     begun = partial or {fill.nodes[volume] for volume, fill in sources.items() if volume in fill.nodes}
     parts = (part for fill in sources.values() if fill.backup for part in fill.backup.parts)
     former = {part.node for part in parts if part.volume in sources}
 
-    def rank(node: Node) -> tuple[bool, bool, int, bool, str]:
-        load = given[node.id] + len(volumes_on(node))
-        return node.id not in begun, node.name not in former, load, node.role == "manager", node.name
+    mates = stack_mates(sources, findings.workloads)
+
+    def rank(node: Node) -> tuple[object, ...]:
+        volumes = {*volumes_on(node), *(volume for volume, id in places.items() if id == node.id)}
+        for_stack = stack_rank(with_volumes(node, volumes), mates, {})
+        return node.id not in begun, node.name not in former, for_stack, len(volumes), node.role == "manager", node.name
 
     return min(nodes, key=rank)
 

@@ -125,7 +125,9 @@ def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> 
     nodes = [node for node in data.nodes if node.id not in taken and not excluded(survey, volumes, node)]
     service: JsonObject = next((without_pins(user.spec) for user in data.users(volume)), {})
     found = first_node(
-        UnplacedVolume(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), VolumePresence()
+        UnplacedVolume(volume, service, (), (), was_deployed=False, declared=survey.specs),
+        replace(data, nodes=nodes),
+        VolumePresence(),
     )
     if not isinstance(found, Node):
         raise RefusedError(

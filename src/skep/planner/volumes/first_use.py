@@ -30,10 +30,12 @@ def search_of(new: NewVolume, outcome: Listing | JobFailure) -> BackupSearch:
         error = "" if outcome.cause is Cause.NO_REPOSITORY else outcome.message
         return BackupSearch(new.origin, new.repository, error=error)
     own = (found for found in outcome.snapshots if found.cluster == new.cluster)
-    usable = (found for found in own if found.kind is not SnapshotKind.DRAFT)
-    backups = [(found.time_s, found.part_of.stack if found.part_of else "") for found in usable]
+    usable = [found for found in own if found.kind is not SnapshotKind.DRAFT]
+    # A restore takes replaced data only by its ID, so such a snapshot must not decide on the advised command.
+    restorable = (found for found in usable if found.kind is not SnapshotKind.REPLACED)
+    backups = [(found.time_s, found.part_of.stack if found.part_of else "") for found in restorable]
     backups += ((backup.time_s, backup.stack) for backup in outcome.sets if backup.cluster == new.cluster)
-    time_s, stack = max(backups, default=(0.0, ""))
+    time_s, stack = max(backups, default=(max((found.time_s for found in usable), default=0.0), ""))
     return BackupSearch(new.origin, new.repository, time_s, stack=stack)
 
 

@@ -13,6 +13,7 @@ from skep.model.nodes import is_maintained
 from skep.model.spec import WorkloadSpec
 from skep.model.state import ConditionType, VolumeTrouble
 from skep.model.volumes import (
+    Pin,
     VolumeSite,
     VolumeState,
     is_closed,
@@ -125,6 +126,7 @@ class UnplacedVolume:
     sharers: the workloads that must run on the same node.
     beside: the nodes of their other volumes.
     was_deployed: an earlier deploy may have created the volume.
+    declared: the cluster's workloads, among which are the others of its stack.
     """
 
     volume: str
@@ -132,6 +134,7 @@ class UnplacedVolume:
     sharers: Sequence[WorkloadSpec]
     beside: Collection[str]
     was_deployed: bool
+    declared: Sequence[WorkloadSpec] = ()
 
 
 def first_node(new: UnplacedVolume, data: SwarmData, seen: VolumePresence) -> Node | VolumeTrouble:
@@ -163,14 +166,18 @@ def first_node(new: UnplacedVolume, data: SwarmData, seen: VolumePresence) -> No
 
 
 def _best_node(new: UnplacedVolume, data: SwarmData, allowed: Sequence[Node]) -> Node | VolumeTrouble:
-    """Choose the fitting node with the fewest volumes. They are spread, because their services cannot move later."""
+    """Choose the fitting node that is best for the volume's stack, and then the one with the fewest volumes.
+
+    Stacks are spread, because their services cannot move later.
+    """
     name = str(new.service.get("Name"))
     service = Service("", 0, name, {}, new.service, "", "", 0.0)
     others = [other for other in data.services if other.name != name]
     ready = [node for node in data.nodes if node.state == "ready"]
     fitting, obstacle = Scheduler(ready, [*others, service], data.tasks).fitting(service)
     if candidates := [node for node in fitting if node in allowed]:
-        return min(candidates, key=lambda node: len(volumes_on(node)))
+        mates = stack_mates([new.volume], [*new.sharers, *new.declared])
+        return min(candidates, key=lambda node: (stack_rank(node, mates, data.pins), len(volumes_on(node))))
     sharers = listing(sorted({spec.name for spec in new.sharers}))
     return VolumeTrouble(
         ConditionType.UNPLACEABLE,
@@ -178,6 +185,23 @@ def _best_node(new: UnplacedVolume, data: SwarmData, allowed: Sequence[Node]) ->
         f"no node fits volume {new.volume}: {obstacle or f'none suits all of {sharers} and their other volumes'}",
         "Add a node, or change the constraints, resources or ports.",
     )
+
+
+def stack_mates(volumes: Collection[str], specs: Sequence[WorkloadSpec]) -> list[WorkloadSpec]:
+    """The workloads that have other pinned volumes in the stacks of these volumes."""
+    stacks = {spec.stack.stack for spec in specs if spec.stack and not {*pinned_by(spec)}.isdisjoint(volumes)}
+    mates = {spec.name: spec for spec in specs if spec.stack and spec.stack.stack in stacks}
+    return [spec for spec in mates.values() if {*pinned_by(spec)}.difference(volumes)]
+
+
+def stack_rank(node: Node, mates: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> tuple[int, int]:
+    """Sorts first the node that has most volumes of the `stack_mates`, and then one that their constraints allow.
+
+    A stack whose data is on two nodes stops with either. A restore after the loss of one also winds the other back.
+    """
+    here = {*volumes_on(node), *(pin.volume for pin in pins.values() if pin.node_id == node.id and not pin.labelled)}
+    volumes = {volume for spec in mates for volume in pinned_by(spec)}
+    return -len(volumes & here), sum(1 for spec in mates if unmet_constraints(spec, node))
 
 
 def _names(nodes: Iterable[Node]) -> str:
@@ -197,9 +221,17 @@ def waiting(cause: str, advice: str) -> VolumeTrouble:
 
 
 def service_pins(
-    spec: WorkloadSpec, live: Service | None, tasks: Sequence[Task], sites: Sequence[VolumeSite], node_count: int
+    spec: WorkloadSpec,
+    live: Service | None,
+    tasks: Sequence[Task],
+    sites: Sequence[VolumeSite],
+    node_count: int,
+    spare_node: str = "",
 ) -> ServicePins:
-    """The pins of a workload's service, given the sites of its volumes. Its status shows only the worst trouble."""
+    """The pins of a workload's service, given the sites of its volumes. Its status shows only the worst trouble.
+
+    `spare_node` is the node that the advice names in place of one that is gone.
+    """
     has_unplaced_task = any(task.desired_state in WANTED_STATES and not task.node_id for task in tasks)
     is_waiting = (live is None and spec.count > 0) or has_unplaced_task
     constrained = pins_of(live.spec) if live else ()
@@ -208,8 +240,13 @@ def service_pins(
     binding = [site for site in sites if site.volume in constrained or (live is None and site in due)]
     # The troubles, worst first: the spec must not be sent, the node is away, data is left behind, a pin is missing.
     blocked = [trouble for site in sites if (trouble := _blocked(spec, live, site, is_bound=site in due))]
-    stranded = tuple(site.volume for site in binding if site.node is None or site.node.state == "down")
-    absent = [replace(trouble, stranded=stranded) for site in binding if is_waiting and (trouble := _absent(site))]
+    stranded = tuple(site.volume for site in binding if is_stranded(site))
+    stack = spec.stack.stack if spec.stack else ""
+    absent = [
+        replace(trouble, stranded=stranded, stack=stack, spare_node=spare_node)
+        for site in binding
+        if is_waiting and (trouble := _absent(site, spare_node or "NODE"))
+    ]
     own = [site for site in sites if live and site.volume in pinned_by(spec)]
     strayed = [_left_behind(spec, site) for site in own if site.state is VolumeState.LEFT_BEHIND]
     loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(site, constrained)]
@@ -219,6 +256,11 @@ def service_pins(
         trouble=next(iter((*blocked, *absent, *strayed, *loose)), None),
         hold=blocked[0].cause if blocked else "",
     )
+
+
+def is_stranded(site: VolumeSite) -> bool:
+    """Whether the volume's node is down, or has left the Swarm."""
+    return site.node.state == "down" if site.node else site.state is VolumeState.LOST or site.pin is not None
 
 
 def _is_due(site: VolumeSite) -> bool:
@@ -258,26 +300,26 @@ def excluded(site: VolumeSite, constraints: Sequence[str]) -> str:
     return f"volume {site.volume} is on node {node}, which does not meet {', '.join(constraints)}"
 
 
-def start_empty(volume: str) -> str:
+def start_empty(volume: str, node: str = "NODE") -> str:
     """The advice on how to start without the pinned data, as the end of a sentence."""
-    return f"start without the data on another node: `skep volume pin {volume} NODE --force`"
+    return f"start without the data on another node: `skep volume pin {volume} {node} --force`"
 
 
-def _absent(site: VolumeSite) -> VolumeTrouble | None:
+def _absent(site: VolumeSite, spare_node: str) -> VolumeTrouble | None:
     """The trouble of a service whose volume's node takes no tasks now, or None if it does."""
     volume = site.volume
     node = site.node
     waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
-    elsewhere = f"restore a backup if there is one, or {start_empty(volume)}"
+    last_resort = f"As a last resort, {start_empty(volume, spare_node)}."
     if node is None:
         cause = f"{waits}, which has left the Swarm" if site.pin else f"{waits}, whose node has left the Swarm"
-        advice = f"If a node has the data, run `skep volume pin {volume} NODE`. Otherwise {elsewhere}."
-        return waiting(cause, advice)
+        found = f"If a node has the data, run `skep volume pin {volume} NODE`."
+        return replace(waiting(cause, ""), last_resort=f"{found} {last_resort}")
     if is_maintained(node):
         trouble = waiting(f"{waits}, which is being maintained", "It starts again when the node is active.")
         return replace(trouble, reason="WaitingForMaintenance")
     if node.state == "down":
-        return waiting(f"{waits}, which is down", f"Bring the node back, {elsewhere}.")
+        return replace(waiting(f"{waits}, which is down", "Bring the node back if you can."), last_resort=last_resort)
     if node.availability != "active":
         state = "drained" if node.availability == "drain" else "paused"
         return waiting(f"{waits}, which is {state}", f"Run `skep activate {node.name}`, or {start_empty(volume)}.")

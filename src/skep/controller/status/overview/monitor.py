@@ -8,6 +8,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TypeVar
 
 from skep.controller.loop.observations import Observations
@@ -26,7 +27,7 @@ from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, DiskSummary, NodeSummary, Overview, ProblemView, ServiceUse
 from skep.model.spec import Key, Kind
-from skep.model.state import Role
+from skep.model.state import Role, VolumeTrouble
 from skep.model.transfers import Transfer
 from skep.model.views import UnmanagedStackView
 from skep.planner.backups.problems import with_backups
@@ -476,11 +477,19 @@ class Monitor:
             )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
             volumes = tuple(saved) if is_engine else self._down[problem.id]
-        elif problem.reason == "WaitingForVolume" and (seen := self._observations.seen(Key.parse(problem.id))):
-            volumes = seen.desired.volume_trouble.stranded if seen.desired.volume_trouble else ()
-        else:
-            return problem
-        return with_backups(problem, volumes, self.last_backups(problem.cluster), wall_s) if volumes else problem
+            keys = (key for key, summary in self._troubled.items() if summary.cluster == problem.cluster)
+            waiting = [*filter(None, map(self._volume_trouble, keys))] if volumes else []
+            return with_backups(problem, volumes, good, wall_s, waiting) if volumes else problem
+        if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
+            problem = with_backups(problem, trouble.stranded, self.last_backups(problem.cluster), wall_s, [trouble])
+            return replace(problem, advice=f"{problem.advice} {trouble.last_resort}".strip())
+        return problem
+
+    def _volume_trouble(self, key: Key) -> VolumeTrouble | None:
+        """The trouble of a workload that waits for volumes whose node is gone."""
+        seen = self._observations.seen(key)
+        trouble = seen.desired.volume_trouble if seen else None
+        return trouble if trouble and trouble.stranded else None
 
     def previous(self, problem: ProblemView) -> ProblemView | None:
         """The problem's last state, which may be from an earlier term."""
