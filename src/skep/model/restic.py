@@ -95,7 +95,7 @@ class Snapshot:
     origin: the ID of its Swarm or plain Engine, which a rebuilt cluster does not have.
     added_bytes: what this pass added to the repository, after compression.
     repository: set only where the snapshots of several are compared.
-    image: that of the database whose files it holds. Empty for other data, and if it was not recorded.
+    image: that of the database whose files it holds. Without a tag, a part has that of its set's only database.
     manual_on: as in `Confirm`.
     """
 

@@ -87,19 +87,16 @@ def test_the_upgrade_loses_no_row(swarm: Swarm) -> None:
     skep.run("stack", "stop", "shop", *WAIT)
     use_version(stack, 18)
     told = stack.deploy()
-    print(told)
     assert "PostgreSQL 18 cannot read the files of 17" in told
 
-    print(skep.run("stack", "backups", "shop"))
     assert re.search(
         r"release .*shop_data \(files\)\n.*manual .*shop_data \(dump\)", skep.run("stack", "backups", "shop")
     )
     for subject in (("stack", "restore", "shop"), ("volume", "restore", "shop_data")):
         refused = skep.call(*subject, "--yes", *WAIT)
-        print(refused.stderr)
         assert refused.returncode == 1
         assert f"`skep stack restore shop --at {dump} --from offsite`" in refused.stderr
-    print(skep.run("stack", "restore", "shop", "--at", dump, "--yes", *WAIT))
+    skep.run("stack", "restore", "shop", "--at", dump, "--yes", *WAIT)
     skep.run("stack", "start", "shop", *WAIT)
 
     assert sql(swarm, "show server_version").startswith("18")

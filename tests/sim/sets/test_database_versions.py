@@ -88,6 +88,22 @@ def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: boo
 
 
 @with_application
+async def test_the_seal_knows_the_version_of_a_part_without_a_tag(app: Application) -> None:
+    await stopped_with_17(app)
+    await app.do(BACKUP)
+    snapshots = app.restic.repository.snapshots
+    snapshots[:] = [
+        replace(snapshot, tags=tuple(tag for tag in snapshot.tags if not tag.startswith("skep.image=image=")))
+        for snapshot in snapshots
+    ]
+    await app.plan(RESTORE)
+    await transfer_volume(app, TransferKind.RESTORE)
+    await deploy_image(app, "postgres:18")
+    with pytest.raises(RefusedError, match="another major version"):
+        await app.plan(RESTORE)
+
+
+@with_application
 async def test_the_advice_for_a_copy_never_restores_the_live_stack(app: Application) -> None:
     dump = await stopped_with_17(app)
     await app.do(BACKUP)

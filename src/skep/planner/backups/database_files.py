@@ -174,15 +174,11 @@ def set_mismatches(
 def snapshot_mismatches(
     volume: str, id: str, listings: Iterable[Listing], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
 ) -> Iterator[Mismatch]:
-    """Check a volume that is filled from the snapshot `id`. If that is part of a set, its seal may know the image."""
+    """Check a volume that is filled from the snapshot `id`."""
     if (spec := database_of(volume, specs)) is None:
         return
-    images: list[str] = []
-    for listing in listings:
-        images += (snapshot.image for snapshot in listing.snapshots if snapshot.id == id)
-        sets = (backup for backup in listing.sets if any(part.snapshot == id for part in backup.parts))
-        images += (_image_in_set(backup, spec) for backup in sets)
-    yield from _mismatch(volume, spec, live, next(filter(None, images), ""))
+    images = (snapshot.image for listing in listings for snapshot in listing.snapshots if snapshot.id == id)
+    yield from _mismatch(volume, spec, live, next(images, ""))
 
 
 def _last_dump(volume: str, cluster: str, listings: Iterable[Listing]) -> Snapshot | None:

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlencode
 
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.database_images import server_in
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at
 from skep.model.restic import Listing, Snapshot, SnapshotKind
 
@@ -99,11 +100,22 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
         replace(snapshot, kind=SnapshotKind.DRAFT) if snapshot.part_of and snapshot.id not in sealed else snapshot
         for _, snapshot in found
     )
+    servers = {backup.name: _only_server_image(backup) for backup in sets.values()}
+    snapshots = (
+        replace(snapshot, image=snapshot.image or servers.get(snapshot.part_of, "")) if snapshot.part_of else snapshot
+        for snapshot in snapshots
+    )
     return Listing(
         tuple(sorted(snapshots, key=lambda snapshot: snapshot.time_s)),
         origin,
         tuple(sorted(sets.values(), key=lambda backup: backup.time_s)),
     )
+
+
+def _only_server_image(backup: BackupSet) -> str:
+    """The image of a set's database server, or "" unless it has exactly one. It stands in for a part's own tag."""
+    images = {image for image in backup.images.values() if server_in(image)}
+    return images.pop() if len(images) == 1 else ""
 
 
 def snapshot_of(entry: JsonObject) -> Snapshot | None:
