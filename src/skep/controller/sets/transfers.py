@@ -131,8 +131,8 @@ class StackTransfers:
             plans.require_consent(stored, plan)
             # Under this lock, no other transfer can take the volumes between the check and the write.
             async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
-                self._require_turn(request)
-                await self._make_way(request.stack, f"a {request.kind}")
+                if not request.gives_way:
+                    await self._make_way(request.stack, f"a {request.kind}")
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError, UnavailableError) as error:
             if request.gives_way:  # no user is there to read the error
