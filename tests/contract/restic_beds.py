@@ -130,6 +130,10 @@ class Bed(ABC):
         """Add a snapshot of the volume's path, as another cluster or a user would."""
 
     @abstractmethod
+    def make_postgres(self, volume: str, major: str) -> None:
+        """Give a volume the data folder of this version of PostgreSQL."""
+
+    @abstractmethod
     def make_empty(self, volume: str) -> None: ...
 
     @abstractmethod
@@ -207,6 +211,9 @@ class SimBed(Bed):
     def save_foreign(self, volume: str, cluster: str, *tags: str) -> None:
         id, now_s = secrets.token_hex(32), self.clock.wall_s()
         self.repository.snapshots.append(SimSnapshot(id, cluster, f"/volumes/{volume}", tags, now_s, Content()))
+
+    def make_postgres(self, volume: str, major: str) -> None:
+        self.restic.put(self.host, volume, Content(("row",), 1, major=major))
 
     def make_empty(self, volume: str) -> None:
         self.restic.put(self.host, volume, Content())
@@ -301,6 +308,11 @@ class RealBed(Bed):
             *(self._image, "--repo", self.repositories["offsite"].url, "backup", f"/volumes/{volume}"),
             *("--host", cluster, "--tag", ",".join(tags)),
         )
+
+    def make_postgres(self, volume: str, major: str) -> None:
+        data = self.folder(volume) / "my data/docker"
+        (data / "global").mkdir(parents=True)
+        (data / "PG_VERSION").write_text(f"{major}\n")
 
     def make_empty(self, volume: str) -> None:
         self.host.docker("volume", "create", volume)

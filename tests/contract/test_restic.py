@@ -159,6 +159,13 @@ async def a_listing_tells_manual_backups_and_a_prune_what_it_has_deleted(bed: Be
     assert await bed.run(Prune()) == Pruned(has_deleted=True)
 
 
+async def the_files_of_postgres_overrule_its_image(bed: Bed) -> None:
+    bed.make_postgres(volume := await new_volume(bed), "17")
+    for image in ("postgres:17.5", "postgres:18", ""):
+        saved(await bed.run(Backup(volume, read_all=True, image=image)))
+    assert [one.image for one in listed(await bed.run(ListSnapshots(volume)))] == ["postgres:17.5", "postgres:17", ""]
+
+
 async def a_repository_that_is_made_anew_has_another_id(bed: Bed) -> None:
     async def id_after(action: Confirm | ListSnapshots) -> str:
         await bed.jobs.create(order := bed.order(action))
@@ -283,6 +290,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     a_measurement_tells_empty_from_filled,
     retention_takes_only_this_clusters_backups,
     a_listing_tells_manual_backups_and_a_prune_what_it_has_deleted,
+    the_files_of_postgres_overrule_its_image,
     a_repository_that_is_made_anew_has_another_id,
     each_trouble_has_its_cause,
     an_unreachable_repository_is_not_named,

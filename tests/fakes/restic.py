@@ -41,12 +41,16 @@ Steps = Generator[None, None, None]
 
 @dataclass(frozen=True)
 class Content:
-    """What a volume or a snapshot holds. A `torn` copy is of no use. `stamp` stands for the times of its files."""
+    """What a volume or a snapshot holds. A `torn` copy is of no use. `stamp` stands for the times of its files.
+
+    major: the version of PostgreSQL that has created its files. No other one reads them.
+    """
 
     rows: tuple[object, ...] = ()
     size_bytes: int = 0
     torn: bool = False
     stamp: int = 0
+    major: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -340,7 +344,10 @@ class _Job:
         is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force)
         is_partial = self.volume in self.restic.unreadable
         content = replace(content, torn=content.torn or is_shared or is_partial or self._content() != before)
-        saved = SimSnapshot(self._new_id(), host, self.path, self._tags(), time_s, content, cached_on=self.host.name)
+        tags = self._tags()
+        if content.major and self.env.get("SKEP_DATABASE"):
+            tags += (f"skep.postgres={content.major}",)
+        saved = SimSnapshot(self._new_id(), host, self.path, tags, time_s, content, cached_on=self.host.name)
         self.repository.snapshots.append(saved)
         self._changed(f"saved {self.volume}")
         self._print({"message_type": "summary", "snapshot_id": saved.id, **_shown(saved)["summary"]})

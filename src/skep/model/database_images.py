@@ -1,6 +1,7 @@
 """What the name of an image tells about the database server in it."""
 
 import re
+from collections.abc import Collection
 from typing import Literal
 
 from skep.model.images import normal, repository
@@ -46,3 +47,13 @@ def major_of(image: str) -> str:
     pattern = _MAJOR.get(server_in(image))
     found = _PG_TAG.search(tag) or (pattern.match(tag) if pattern else None)
     return found[1] if found else ""
+
+
+def writer_of(image: str, postgres_majors: Collection[str]) -> str:
+    """The image that has written a volume: its service's `image`, unless the files are of other versions of PostgreSQL.
+
+    That happens if the service got a new major version, and its volume was not restored from a dump.
+    """
+    major = major_of(image)
+    is_contradicted = bool(major and postgres_majors) and major not in postgres_majors
+    return f"postgres:{max(postgres_majors)}" if is_contradicted else image

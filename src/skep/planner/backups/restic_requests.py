@@ -20,6 +20,7 @@ from skep.planner.backups.restic_tags import (
     MANUAL_TAG,
     ORIGIN_TAG,
     PART_KINDS,
+    POSTGRES_TAG,
     SEAL_TAG,
     SEALS,
     STACK_TAG,
@@ -70,7 +71,12 @@ measure)
     size=$(du -sk "$2" 2>/dev/null | cut -f1) entries=$(ls -A "$2" | wc -l)
     stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
-backup) [ -d "$2" ] || exit {NO_VOLUME_CODE};;
+backup)
+    [ -d "$2" ] || exit {NO_VOLUME_CODE}
+    [ -z "$SKEP_DATABASE" ] || for data in "$2" "$2"/* "$2"/*/*; do
+        [ -d "$data/global" ] && [ -f "$data/PG_VERSION" ] && read -r major <"$data/PG_VERSION" || continue
+        case $major in 9.[0-6] | [1-9][0-9]) set -- "$@" "--tag={POSTGRES_TAG}$major";; esac
+    done;;
 seal) shift; mkdir -p {SEALS} && printf '%s\\n' "$@" | sed -n 's/^--tag=//p' >"$1" || exit; set -- backup "$@";;
 copy-volume)
     [ -d {_SOURCE} ] || exit {NO_VOLUME_CODE}
@@ -97,6 +103,8 @@ exit $code
 Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume` or `read`. If the repository
 is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and SKEP_IDENTIFY
 print the repository's ID. It checks for a full disk itself, because restic's error cannot be logged on one.
+
+With SKEP_DATABASE, a backup tags its snapshot with the version of each data folder of PostgreSQL in it.
 
 restic 0.18 replaces a file that has hard links by an empty one, and then writes only the parts that differed. So such
 files are removed before a restore, once a dry run has shown that the snapshot can be read.
@@ -205,6 +213,7 @@ def _variables(inputs: JobInputs, secrets: Mapping[str, str]) -> dict[str, str]:
         "RESTIC_PROGRESS_FPS": "1",
         "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
         "SKEP_SSH": " ".join(option + files[name] for name, option in _SSH_OPTIONS.items() if name in files),
+        "SKEP_DATABASE": "yes" if isinstance(action, restic.Backup) and action.image else "",
         "SKEP_LIST": _listed_after(action),
         "SKEP_IDENTIFY": "yes" if _identifies(action) else "",
     }

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlencode
 
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
-from skep.model.database_images import server_in
+from skep.model.database_images import server_in, writer_of
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at
 from skep.model.restic import Listing, Snapshot, SnapshotKind
 
@@ -27,6 +27,7 @@ KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
 ORIGIN_TAG = "skep.origin="
 VOLUME_TAG = "skep.volume="
 MANUAL_TAG = "skep.manual="
+POSTGRES_TAG = "skep.postgres="
 SEAL_TAG = "skep.seal"
 STACK_TAG = "skep.stack="
 SET_TAG = "skep.set="
@@ -133,7 +134,7 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
     cluster, origin = _cluster_and_origin(entry)
     found = Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
     image = next((fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG)), "")
-    return replace(found, manual_on=_value(entry, MANUAL_TAG), image=image)
+    return replace(found, manual_on=_value(entry, MANUAL_TAG), image=writer_of(image, _values(entry, POSTGRES_TAG)))
 
 
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:
