@@ -3,6 +3,7 @@
 A database is the rows of `World.restic` in the first volume that its service writes.
 """
 
+import re
 from collections.abc import Callable, Generator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -93,6 +94,10 @@ class FakeDatabases:
             return 1
         source, target = (server, (host, scratch)) if role != "load" else ((host, scratch), server)
         content = self._content(*source)
+        major = major_in(container["Image"])
+        if role == "dump" and content.major not in ("", major):
+            content = Content()  # the server has started empty, beside files that it cannot read
+        content = replace(content, major=major if role == "load" else "")
         if role == "load" and (content.torn or not content.size_bytes):
             return CUT_CODE
         if role != "verify":
@@ -115,7 +120,9 @@ class FakeDatabases:
     def _write(self, role: str, host: "Host", volume: str, content: Content) -> int:
         if content.size_bytes >= self.restic.free_bytes[host.name]:
             return FULL_CODE
-        written = Content(content.rows, content.size_bytes or 1, role == "load", next(self.restic.numbers))
+        written = Content(
+            content.rows, content.size_bytes or 1, role == "load", next(self.restic.numbers), content.major
+        )
         self.restic.put(host, volume, written)
         self._loaded.add((host.name, volume))
         self.kernel.changed(f"{role} on {host.name} wrote {volume}", by_us=True)
@@ -123,6 +130,12 @@ class FakeDatabases:
 
     def _content(self, host: "Host", volume: str) -> Content:
         return self.restic.content(host, volume) or Content()
+
+
+def major_in(image: str) -> str:
+    """The major version of an image of PostgreSQL, or ""."""
+    found = re.search(r"postgres:(\d+)", image)
+    return found[1] if found else ""
 
 
 def role_of(container: Any) -> str:
