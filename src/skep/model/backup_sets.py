@@ -36,7 +36,6 @@ class Part:
     image: that which has written a database's files. A listing takes it from the snapshot, not from the seal.
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
-    image: as in its `Snapshot`, from which a listing takes it.
     """
 
     volume: str
