@@ -279,12 +279,15 @@ _WEIGHTS = {
     "rename": 1,
     "restore_newest": 2,
     "restore_any": 3,
+    "stop upgrade restore_newest": 1,
+    "upgrade stop back_up restore_newest": 1,
 }
+"""How often each command is drawn. Chance alone would seldom give the two ways to upgrade."""
 
 
 def drawn(seed: int, count: int) -> list[str]:
     """The names of some commands, in the order that a seed gives them."""
-    return Random(seed).choices([*_WEIGHTS], [*_WEIGHTS.values()], k=count)
+    return " ".join(Random(seed).choices([*_WEIGHTS], [*_WEIGHTS.values()], k=count)).split()
 
 
 def play(seed: int, commands: list[str]) -> Counter[str]:

@@ -13,7 +13,7 @@ from skep.planner.sets import retention as set_retention
 from tests.sim.seeds import each
 from tests.sim.sets.operator_run import drawn, play
 
-COMMANDS = 14
+COMMANDS = 12
 
 
 @pytest.mark.parametrize("seed", each(range(18), in_ci=2))
