@@ -243,7 +243,10 @@ def test_the_old_recipes_archive_loads_and_plain_sql_is_refused(lab: Lab) -> Non
     live = lab.start(PG17, "create role reports", **variables)
     live.sql("create table orders as select 1; grant select on orders to reports")
     live.run(AppRole.DUMP, old_dump("PostgreSQL"))
-    copy = lab.start(PG18, "create role reports; create table seeds as select 1", **variables)
+    copy = lab.start(PG18, "create table seeds as select 1", **variables)
+    with pytest.raises(FailedError, match='role "reports" does not exist'):  # the archive has no roles
+        copy.load(is_foreign=True)
+    copy.sql("create role reports")
     assert copy.load(is_foreign=True) == Done((), Contents(1, 1, 1, ("shop",)))
     live.sh("psql -d postgres -c 'create table users as select 1'")
     live.run(AppRole.DUMP, old_dump("PostgreSQL").replace("shop", "postgres"))  # as in that release's tutorial
@@ -340,3 +343,30 @@ def test_the_old_recipes_sql_loads_and_the_schema_mysql_is_refused(lab: Lab) -> 
     live.run(AppRole.DUMP, old_dump("MariaDB").replace("--databases shop", "--all-databases"))
     with pytest.raises(FailedError, match=r"has the schema mysql.*`load`"):
         copy.load(is_foreign=True)
+
+
+# --- Without skep
+
+
+@pytest.mark.parametrize(
+    ("image", "password", "by_hand"),
+    [
+        (PG18, "POSTGRES_PASSWORD", "psql -U postgres -f /dump"),
+        (
+            MARIADB,
+            "MARIADB_ROOT_PASSWORD",
+            "sed '1,/^-- skep: end of accounts/d' /dump | mariadb -psecret && "
+            "sed '/^-- skep: end of accounts/q' /dump | mariadb -psecret --force",
+        ),
+    ],
+    ids=["postgres", "mariadb"],
+)
+def test_a_dump_loads_by_hand_as_the_format_says(lab: Lab, image: str, password: str, by_hand: str) -> None:
+    live = lab.start(image, "", **{password: "secret"})
+    live.sql("create schema shop; create table shop.orders as select 7 as id; create user reports;")
+    live.sql("grant select on shop.orders to reports;")
+    live.dump()
+    copy = lab.start(image, "", **{password: "secret"})
+    lab.engine.docker("cp", str(lab.folder / "dump"), f"{copy.id}:/dump")
+    lab.engine.docker("exec", copy.id, "sh", "-c", by_hand)
+    assert copy.sql("revoke select on shop.orders from reports; select id from shop.orders;") == "7"
