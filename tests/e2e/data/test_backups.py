@@ -89,11 +89,11 @@ def test_the_volume_is_restored_elsewhere_after_the_loss_of_its_disk(shop: Shop)
     with skep.held():
         skep.engine.docker("rm", "-f", home.id)
         skep.engine.docker("volume", "rm", "-f", disk)
-    command = advised(shop, f"volume restore {VOLUME} --node NODE")
+    command = advised(shop, rf"volume restore {VOLUME} --from \S+ --node(?= (?!NODE))")
     assert f"last backup of {VOLUME} is" in " ".join(skep.call("status").stdout.split())
     assert (shop.servers(), shop.copies()) == ([], set())
     with shop.going_back_to(saved):
-        skep.run(*command.replace("NODE", shop.name_of(away)).split(), "--yes", *WAIT)
+        skep.run(*command.split(), shop.name_of(away), "--yes", *WAIT)
     assert shop.verify()[0] == away
     skep.await_converged()
 

@@ -15,6 +15,7 @@ def test_a_table_and_a_file_come_back_from_a_copy(swarm: Swarm) -> None:
     for stack in (shop, copy):
         stack.services["web"] = service() | {"volumes": ["uploads:/uploads"]}
         stack.objects["volumes"]["uploads"] = {}
+        stack.services["db"]["x-skep"] = {"database": "postgres"}
     shop.objects["volumes"]["uploads"] = {"name": "pictures"}
     (copy.folder / "db-password").write_text("another-password")
     shop.deploy()

@@ -380,10 +380,8 @@ def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
 
     shutil.rmtree(laptop.folder.stacks_path / "shop")
     assert laptop.plan().startswith("Warning: the folder lacks stack shop. If it was renamed, store_data would start")
-    print(laptop.plan())
     laptop.run(laptop.project.core.commands.delete(Key.parse("stack/shop"), Caller("bob")))
     laptop.run(laptop.project.settle())
     assert "Add `name: shop_data` to volume data of stack store" in laptop.plan()
-    print(laptop.plan())
     write("store", "data", name="shop_data")
     assert "would start empty" not in laptop.plan()

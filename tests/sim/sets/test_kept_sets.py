@@ -195,7 +195,8 @@ def test_new_volumes_wait_for_the_set_of_an_earlier_swarm(format):
 @with_overview
 async def test_the_first_set_ends_the_warning_of_a_failed_search(app):
     app.restic.repository.cut = True
-    await app.open()
+    await app.send()  # `open` would pin the volumes, which spares them the search
+    await app.sim.converged(200)
     assert list(await app.problems()) == ["BackupsUnread"]
     app.restic.repository.cut = False
     await app.do(BACKUP)
@@ -229,7 +230,8 @@ async def test_the_advice_brings_back_a_dump_and_a_volume_with_its_own_policy(ap
     node = app.home(UPLOADS).host.name
     app.rows.clear()  # the newest are lost with the node
     app.sim.world.vanish(app.home(DATA))
-    assert "`skep stack restore shop --node NODE` and `skep volume restore shop_log" in str(await app.problems(90))
+    advice = f"`skep stack restore shop --from offsite --node {node} --wait` and `skep volume restore shop_log"
+    assert advice in str(await app.problems(90))
     with pytest.raises(RefusedError, match="is a dump"):
         await alone(app, TransferKind.RESTORE, "shop_log", node)
     with pytest.raises(RefusedError, match="skep stack stop shop"):

@@ -181,11 +181,11 @@ def restore_commands(
 ) -> list[str]:
     """The commands that restore the last good backups of these volumes elsewhere.
 
-    A set's volumes get one command for their stack, which alone can load a dump. The other volumes of a service follow
-    its first.
+    A set's volumes get one command for their stack, which comes first and alone can load a dump. The other volumes
+    of a service follow its first.
     """
     commands: dict[str | tuple[str, ...], str] = {}
-    for volume in volumes:
+    for volume in sorted(volumes, key=lambda volume: not good[volume].stack):
         backup = good[volume]
         trouble = next((trouble for trouble in waiting if volume in trouble.stranded), None)
         options = f"--from {backup.repository} --node {(trouble and trouble.spare_node) or 'NODE'} --wait"
