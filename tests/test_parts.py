@@ -116,7 +116,7 @@ def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level
 @pytest.mark.slow
 def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
     noise = "os.write(2, b'noi' + b'se')"
-    passed = checkout.call(cheap=noise)
+    passed = checkout.call(swarm=noise)
     assert passed.stdout.splitlines()[:-1] == [
         "== quick, with Docker",
         "== quick, in real time",
@@ -124,7 +124,7 @@ def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
         "with Docker: 1 passed",
     ]
     assert (passed.returncode, passed.stderr) == (0, "")
-    failed = checkout.call(cheap=f"{noise}; 1/0")
+    failed = checkout.call(swarm=f"{noise}; 1/0")
     assert (failed.returncode, "noise" in failed.stdout, "ZeroDivisionError" in failed.stdout) == (1, True, True)
 
 
