@@ -280,9 +280,9 @@ class VolumeTrouble:
 
     @property
     def text(self) -> str:
-        """The message of its condition, which knows no backups."""
-        restore = "To restore a backup on another node, see `skep status`." if self.last_resort else ""
-        return " ".join(filter(None, (f"{self.cause}.", self.advice, restore, self.last_resort)))
+        """The message of its condition. That knows no backups, so it leaves the `last_resort` to the problem."""
+        way = "Its problem in `skep status` says how to go on without the node." if self.last_resort else ""
+        return " ".join(filter(None, (f"{self.cause}.", self.advice, way)))
 
 
 FEW_ENGINES = 16

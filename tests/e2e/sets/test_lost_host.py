@@ -33,6 +33,6 @@ def test_the_advised_command_restores_a_dump(swarm: Swarm) -> None:
         return next((problem["advice"] for problem in problems if problem["id"] == "workload/shop_db"), "")
 
     eventually(lambda: "last backup of shop_data" in advice(), True)
-    print(skep.call("status").stdout)
+    assert "volume pin" not in skep.call("status").stdout.partition("`skep stack restore")[0]
     skep.run(*shlex.split(re.findall("`skep (.*?)`", advice())[0]), "--yes")
     assert shop.exec("db", "psql", "-d", "shop", "-Atc", "SELECT count(*) FROM orders").strip() == "1"

@@ -1,5 +1,7 @@
 """One table and one file come back from a copy of a stack, while the stack itself runs on."""
 
+import json
+
 import pytest
 
 from tests.e2e.sets.conftest import Swarm
@@ -27,7 +29,13 @@ def test_a_table_and_a_file_come_back_from_a_copy(swarm: Swarm) -> None:
     swarm.sql("shop", "DROP TABLE prices; INSERT INTO orders VALUES (2)")
     shop.exec("web", "mv", "/uploads/a", "/uploads/b")
     tasks = shop.tasks()
-    history = skep.run("stack", "backups", "shop", "-o", "json")
+
+    def history() -> list[str]:
+        """The IDs of the source's sets and transfers, without the drill that follows a recipe's first set."""
+        listed = json.loads(skep.run("stack", "backups", "shop", "-o", "json"))
+        return [found["id"] for found in (*listed["sets"], *listed["transfers"]) if found.get("kind") != "drill"]
+
+    before = history()
 
     print(copy.deploy())
     restored = skep.run("stack", "restore", "copy", "--stack", "shop", "--no-save", "--yes", "--wait")
@@ -38,7 +46,7 @@ def test_a_table_and_a_file_come_back_from_a_copy(swarm: Swarm) -> None:
     assert swarm.sql("shop", "SELECT (SELECT count(*) FROM prices), count(*) FROM orders") == "3|2"
     assert copy.exec("web", "cat", "/uploads/a").strip() == "first"
     assert shop.exec("web", "ls", "/uploads").split() == ["b"]
-    assert (shop.tasks(), skep.run("stack", "backups", "shop", "-o", "json")) == (tasks, history)
+    assert (shop.tasks(), history()) == (tasks, before)
     assert "skep knows no set of stack copy" in skep.run("stack", "backups", "copy")
 
     shop.remove()
