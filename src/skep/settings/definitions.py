@@ -563,7 +563,7 @@ Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values tha
 
 ## Repositories
 
-[Backups and moves](backups.md) go through a restic repository:
+[Backups and moves](data.md) go through a restic repository:
 
     [repositories.offsite]
     url = "s3:https://s3.example.org/backups"
@@ -583,7 +583,7 @@ A damaged repository is checked daily in any case. |
 | `check_percent` | The share of the data that each check reads. The default is 5. |
 
 A variable that ends with `_FILE`, `_CACERT`, `_CLIENT_CERT` or `_CREDENTIALS` gets the path of its secret. Any other
-variable gets the content. An install [tests new secrets](backups.md#change-a-password-or-an-address) first.
+variable gets the content. An install [tests new secrets](data.md#change-a-password-or-an-address) first.
 
 | For | Add to `secrets` or `files` |
 |---|---|
@@ -592,6 +592,29 @@ variable gets the content. An install [tests new secrets](backups.md#change-a-pa
 | `sftp:` | `SSH_KEY_FILE`, `SSH_KNOWN_HOSTS_FILE`. A key in `files` must be root's, with mode 0600. |
 | A private CA | `RESTIC_CACERT` |
 | A secret address | `RESTIC_REPOSITORY_FILE`, in place of `url` |
+
+Give clusters that share a repository different names. With an append-only repository, leave `keep` out, and run
+`restic forget --prune` with a login that may delete. The first passes of backups pile up there.
+
+### Changes of a repository
+
+New `secrets`, `url`, `env` and `network` take effect together, after they have opened the repository. An install tests
+that with a job on each active node, unless nothing has changed. If the test fails, stacks that back up to this
+repository are not deployed, nor are those that need them. The others are, and so is the stack that defines the
+repository's `network`. One of them may serve the repository, so the install then tests it again.
+
+| The jobs find | The install |
+|---|---|
+| A wrong password on any node | Fails |
+| The repository on at least one node | Succeeds, and warns of the nodes that cannot reach it |
+| No repository | Creates one, and warns of the volumes with earlier backups. Those stay at their address, and need \
+its password. |
+| No repository at the same address, and the password is new | Fails, because only a mount may be missing |
+| No response within 2 minutes | Fails |
+
+A new address waits up to 2 minutes for running transfers. The Swarm keeps the last two versions of each secret, as
+`skep-REPOSITORY-HASH`. An adopted Swarm uses its own secrets of the same names until the folder's have passed, and
+skep never removes those. After `skep restore`, run `skep install`, because the restored state may name older secrets.
 
 ## The image of skep's jobs
 
@@ -603,7 +626,7 @@ each node that has the image. On another node, a restore fails before it changes
 
 Without a registry, install restic 0.18 or newer on skep's host, and run `skep image restic`. Then set
 `backup_image = "skep/restic:1"`. Add that image to `Images` of each group, or copy it to the nodes with `docker save`
-and `docker load`.
+and `docker load`. Copy rest-server's image for [the smallest repository](data.md#the-smallest-repository) likewise.
 
 If the setting has its default, and every group has `skep/web:1` in `Images`, all but restic's jobs use that image. So
 the quickstart needs no registry.

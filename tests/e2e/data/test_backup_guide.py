@@ -1,11 +1,10 @@
-"""The snippets of docs/backups.md and examples/repository, on a Swarm of one node and on a plain Engine.
+"""Single volumes, as in docs/data.md, docs/own-server.md and examples/repository: on one node, and on a plain Engine.
 
 Only the repository's address and the paths of files are replaced. The tests' images get the names that the guide has.
 """
 
 import re
 import subprocess
-import textwrap
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ import pytest
 
 from skep.model.restic import HELPER_IMAGE
 from skep.store.backup import STORE
+from tests.e2e.guides import OWN_SERVER, ROOT, S3, commands, snippet
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.skep import SKEP
 from tests.e2e.specs import changed
@@ -25,27 +25,9 @@ from tests.engines.host import host_engine
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
-ROOT = Path(__file__).parents[3]
-GUIDE = (ROOT / "docs" / "backups.md").read_text()
-FIRST = "Back up, restore and move volumes"
-BY_HAND = "Without an installation"
+REPOSITORY = snippet("Set up a repository", "toml")
+CREATE_SECRETS, DEPLOY_AND_BACK_UP, DEPLOY_REPOSITORY = commands("Back up your data", OWN_SERVER)
 FOUND = ("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
-S3 = "s3:https://s3.example.org/backups"
-
-
-def section(heading: str, guide: str = GUIDE) -> str:
-    [text] = re.findall(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", guide, re.M | re.S)
-    return str(text)
-
-
-def snippet(heading: str, language: str, guide: str = GUIDE) -> str:
-    [text] = re.findall(rf"```{language}\n(.*?)```", section(heading, guide), re.S)
-    return textwrap.dedent(text)
-
-
-def commands(heading: str, guide: str = GUIDE) -> list[str]:
-    """The section's indented blocks."""
-    return re.findall(r"(?:^ {4,}\S.*\n)+", re.sub(r"```.*?```", "", section(heading, guide), flags=re.S), re.M)
 
 
 @dataclass(frozen=True)
@@ -89,25 +71,25 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
         engine.docker("tag", restic.build_restic(engine), HELPER_IMAGE)
         skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]})
         stack.callback(skep.remove)
-        (tmp_path / "stack.yml").write_text(snippet(FIRST, "yaml"))
+        (tmp_path / "stack.yml").write_text(snippet("Single volumes", "yaml"))
         yield Reader(skep, tmp_path, stack.enter_context(restic.rest_server(engine, tmp_path / "repositories")))
 
 
 def back_up_and_restore(reader: Reader) -> None:
     """Afterwards the database has the row 1, and the row 2 is only in a saved snapshot."""
-    deploy, rest = commands(BY_HAND)[1].split("\n", 1)
+    deploy, rest = DEPLOY_AND_BACK_UP.split("\n", 1)
     reader.shell(deploy)
     reader.sql("INSERT INTO rows VALUES (1)")
     reader.shell(rest)
     reader.sql("INSERT INTO rows VALUES (2)")
     assert reader.skep.call("volume", "restore", "shop_data").returncode == 1
-    reader.shell(*commands("Restore"))
+    reader.shell(*commands("Restore a volume"))
     assert reader.sql("SELECT id FROM rows") == ["1"]
 
 
 def test_on_a_plain_engine(reader: Reader) -> None:
-    reader.shell(commands(BY_HAND)[0].splitlines()[0] + "; touch backup-s3")
-    reader.serve(snippet("Plain Engines", "toml"))
+    reader.shell(CREATE_SECRETS.splitlines()[0] + "; touch backup-s3")
+    reader.serve(snippet("Backups on plain Engines", "toml", OWN_SERVER))
     back_up_and_restore(reader)
 
     snapshots = reader.skep.read("volume", "history", "shop_data")["snapshots"]
@@ -119,17 +101,17 @@ def test_on_a_plain_engine(reader: Reader) -> None:
 def test_on_a_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
     engine.docker(*FOUND)
-    reader.shell("KEY_ID=id SECRET_KEY=key\n" + commands(BY_HAND)[0])
-    reader.serve(snippet(FIRST, "toml") + snippet("The smallest repository", "toml"))
+    reader.shell("KEY_ID=id SECRET_KEY=key\n" + CREATE_SECRETS)
+    reader.serve(REPOSITORY + snippet("The smallest repository", "toml"))
     back_up_and_restore(reader)
 
-    reader.shell(*commands("Get the data out without skep"))
+    reader.shell(commands("Get one file back")[0] + commands("Get a volume out without skep")[0])
     assert (reader.folder / "restored/shop_data/pg/PG_VERSION").stat().st_uid == 70
 
     restic.build_rest_server(engine, "restic/rest-server:0.14.0")
     (reader.folder / "examples").symlink_to(ROOT / "examples")
     node = engine.docker("node", "ls", "--format={{.Hostname}}")
-    reader.shell(changed(*commands("The smallest repository"), "manager-1", node, 1))
+    reader.shell(changed(DEPLOY_REPOSITORY, "manager-1", node, 1))
 
     skep.run("volume", "backup", "shop_data", "--to", "local", *WAIT)
     running = engine.docker("ps", "-q", "--filter=name=shop_db")
@@ -155,15 +137,16 @@ def rebuild(reader: Reader) -> str:
 def test_after_the_loss_of_the_whole_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
     secrets = "docker secret create backup-password backup-password; echo [default] | docker secret create backup-s3 -"
-    deploy, back_up = commands(BY_HAND)[1].split("\n", 1)
+    deploy, back_up = DEPLOY_AND_BACK_UP.split("\n", 1)
     engine.docker(*FOUND)
-    reader.serve(snippet(FIRST, "toml"))
+    reader.serve(REPOSITORY)
     assert "earlier backups" not in reader.shell(f"echo secret >backup-password; {secrets}; {deploy} 2>&1")
     reader.sql("INSERT INTO rows VALUES (1)")
     reader.shell(back_up)
 
     node = rebuild(reader)
-    reader.shell(f"{secrets}\n" + changed(*commands("After the loss of the whole Swarm"), "worker-1", node, 1))
+    [restore_and_deploy] = commands("After the loss of the whole Swarm", OWN_SERVER)
+    reader.shell(f"{secrets}\n" + changed(restore_and_deploy, "worker-1", node, 1))
     assert reader.sql("SELECT id FROM rows") == ["1"]
 
     rebuild(reader)

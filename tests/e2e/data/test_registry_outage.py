@@ -4,7 +4,7 @@ import pytest
 
 from skep.docker.node_image import RESTIC_IMAGE
 from skep.model.restic import HELPER_IMAGE
-from tests.e2e.data.test_backup_guide import BY_HAND, FIRST, Reader, commands, reader, snippet
+from tests.e2e.data.test_backup_guide import CREATE_SECRETS, REPOSITORY, Reader, reader
 from tests.e2e.stacks.test_stacks import WAIT
 from tests.e2e.waiting import eventually
 from tests.engines.real_registry import ADDRESS, real_registry
@@ -25,8 +25,8 @@ def test_a_restore_works_after_a_restart_or_changes_nothing(reader: Reader) -> N
         engine.docker("tag", RESTIC_IMAGE, IMAGE)
         engine.docker("push", IMAGE)
         engine.docker("rmi", IMAGE, RESTIC_IMAGE, HELPER_IMAGE)
-        reader.shell(commands(BY_HAND)[0])
-        reader.serve(f'backup_image = "{IMAGE}"\n' + snippet(FIRST, "toml"))
+        reader.shell(CREATE_SECRETS)
+        reader.serve(f'backup_image = "{IMAGE}"\n' + REPOSITORY)
         reader.shell("skep stack deploy -c stack.yml shop --wait")
         reader.sql("INSERT INTO rows VALUES (1)")
         skep.run("volume", "backup", "shop_data", *WAIT)

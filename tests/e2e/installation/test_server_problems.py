@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.restic import HELPER_IMAGE
-from tests.e2e.data.test_backup_guide import FIRST, S3, commands, snippet
+from tests.e2e.guides import S3, commands, snippet
 from tests.e2e.laptop import Laptop
 from tests.e2e.waiting import eventually
 from tests.engines import restic
@@ -27,8 +27,9 @@ def test_an_install_mends_servers_and_restarts_no_other(laptop: Laptop, tmp_path
     laptop.network.hub.publish(restic.build_restic(engine, HELPER_IMAGE))
     laptop.init()
     with restic.rest_server(engine, tmp_path) as storage:
-        assert laptop.call("bash", "-ec", commands(FIRST)[0]).returncode == 0
-        laptop.write("skep.toml", snippet(FIRST, "toml").replace(S3, f"{storage.url}/backups"), append=True)
+        assert laptop.call("bash", "-ec", commands("Set up a repository")[0]).returncode == 0
+        repository = snippet("Set up a repository", "toml").replace(S3, f"{storage.url}/backups")
+        laptop.write("skep.toml", repository, append=True)
         assert "repository offsite: created" in laptop.install()
     for host in hosts:
         assert host.run("ss -Hltn sport = 7538").split()[3::5] == [f"{host.address}:7538"]

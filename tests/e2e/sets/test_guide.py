@@ -1,19 +1,29 @@
-"""The commands of docs/stack-backups.md on a Swarm of two nodes. A deploy stands in for `skep install`."""
+"""The commands of docs/data.md on a Swarm of two nodes. A deploy stands in for `skep install`."""
 
+import os
 import shlex
+import subprocess
 
 import pytest
 import yaml
 
-from tests.e2e.data.test_backup_guide import ROOT, commands, snippet
+from tests.e2e.guides import S3, commands, snippet
 from tests.e2e.machine import docker
 from tests.e2e.sets.conftest import Swarm
 from tests.e2e.stacks.test_stacks import IMAGE, service
-from tests.e2e.waiting import eventually
+from tests.e2e.waiting import WITHIN_S, eventually
+from tests.engines import restic
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
-GUIDE = (ROOT / "docs" / "stack-backups.md").read_text()
+
+def get_one_file(swarm: Swarm) -> str:
+    """Run the guide's commands for plain restic, and return the content of the file that they fetch."""
+    script = "".join(commands("Get one file back")).replace(S3, str(swarm.repository.folder / "shop"))
+    (swarm.folder / "backup-password").write_text(restic.PASSWORD)
+    env = {"PATH": f"{restic.programs()}:{os.defpath}", "HOME": str(swarm.folder)}
+    subprocess.run(["sh", "-ec", script], cwd=swarm.folder, env=env, check=True, timeout=WITHIN_S)
+    return (swarm.folder / "logo.png").read_text()
 
 
 def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: Swarm) -> None:
@@ -27,7 +37,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
         return shop.deploy() if words[0] == "install" else skep.run(*words)
 
     def follow(heading: str) -> str:
-        return "".join(map(run, "".join(commands(heading, GUIDE)).splitlines()))
+        return "".join(map(run, "".join(commands(heading)).splitlines()))
 
     def gaps() -> set[str]:
         return {gap["name"] for gap in yaml.safe_load(skep.call("doctor", "managers", "-o", "json").stdout)["gaps"]}
@@ -38,7 +48,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     docker(worker, "run", "--rm", "-v", "/srv/uploads:/up", "--entrypoint=sh", IMAGE, "-c", ">/up/.a; chown 33 /up/.a")
     web = service(placement={"constraints": ["node.role==worker"]})
     shop.services["web"] = web | {"volumes": ["/srv/uploads:/uploads"]}
-    shop.objects["x-skep"] = policy = yaml.safe_load(snippet("Back up", "yaml", GUIDE))["x-skep"]
+    shop.objects["x-skep"] = policy = yaml.safe_load(snippet("Change the policy", "yaml"))["x-skep"]
     policy["backup"] |= {"schedule": "0 3 29 2 *", "drill": "0 5 29 2 *"}
     assert "Last proven: never" in follow("Back up")
     swarm.sql("shop", "CREATE TABLE orders AS SELECT 1 AS id")
@@ -60,6 +70,11 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     for line in (*undo.splitlines(), "skep wait stack/shop"):
         run(line)
     assert data() == ("2", "b")
+
+    swarm.exec("shop_web", "sh", "-c", "echo saved >/uploads/logo.png")
+    run("skep stack backup shop --wait")
+    swarm.exec("shop_web", "rm", "/uploads/logo.png")
+    assert get_one_file(swarm) == "saved\n"
 
     shop.services["db"]["x-skep"]["verify"], policy["backup"]["drill"] = "exit 3", "@every 20s"
     shop.deploy()

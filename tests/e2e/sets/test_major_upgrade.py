@@ -1,9 +1,16 @@
-"""The guide's upgrade from PostgreSQL 17 to 18, with `backup: NAME` and `database: postgres`."""
+"""The upgrade of docs/data.md from PostgreSQL 17 to 18, on a stack with the page's first two lines.
+
+A deploy stands in for `skep install`.
+"""
 
 import re
+import shlex
+from typing import Any
 
 import pytest
+import yaml
 
+from tests.e2e.guides import commands, snippet
 from tests.e2e.machine import docker
 from tests.e2e.sets.conftest import PASSWORD, POSTGRES, Swarm
 from tests.e2e.stacks.test_stacks import WAIT, Stack, service
@@ -12,6 +19,10 @@ from tests.engines import postgres
 
 pytestmark = pytest.mark.docker
 
+SHOP = yaml.safe_load(snippet("Data", "yaml"))
+UPGRADE = "Upgrade PostgreSQL"
+DUMP_ID = "0b5b61cf"
+"""The ID that the page gives the set with the dump."""
 NEW_PASSWORD = "changed-since-the-first-start"
 WRITE = """\
 trap exit TERM
@@ -42,8 +53,15 @@ def give_image(swarm: Swarm, major: int) -> None:
     archive.unlink()
 
 
-def use_version(stack: Stack, major: int) -> None:
-    stack.services["db"] |= {"image": image_of(major), "volumes": [f"data:{postgres.data_mount(major)}"]}
+def use_version(stack: Stack, written: dict[str, Any]) -> None:
+    """Give the database the version and the mount of a service on the page."""
+    major = int(written["image"].removeprefix("postgres:"))
+    stack.services["db"] |= {"image": image_of(major), "volumes": written["volumes"]}
+
+
+def arguments(block: str) -> list[list[str]]:
+    """The arguments of each `skep` command in a block of the page."""
+    return [shlex.split(line, comments=True)[1:] for line in block.splitlines()]
 
 
 def sql(swarm: Swarm, statement: str, database: str = "shop", password: str = NEW_PASSWORD) -> str:
@@ -59,9 +77,9 @@ def count_orders(swarm: Swarm) -> int:
 def shop_on_17(swarm: Swarm) -> Stack:
     """A running stack whose web service adds orders all the time. Its server has all that SERVER makes."""
     stack = swarm.recipe("shop")
-    stack.objects["x-skep"] = {"backup": "offsite"}
-    stack.services["db"]["x-skep"] = {"database": "postgres"}
-    use_version(stack, 17)
+    stack.objects["x-skep"] = SHOP["x-skep"]
+    stack.services["db"]["x-skep"] = SHOP["services"]["db"]["x-skep"]
+    use_version(stack, SHOP["services"]["db"])
     stack.deploy()
     for statement in SERVER:
         sql(swarm, statement, password=PASSWORD)
@@ -81,11 +99,14 @@ def test_the_upgrade_loses_no_row(swarm: Swarm) -> None:
     skep = swarm.skep
     eventually(lambda: skep.read("stack", "backups", "shop")["lastProof"] is not None, True)
 
-    skep.run("stack", "stop", "shop", "web", *WAIT)
-    dump = skep.read("stack", "backup", "shop", *WAIT)["setId"][:8]
+    stop, install, load = commands(UPGRADE)
+    stop_writers, back_up, stop_all = arguments(stop)
+    skep.run(*stop_writers)
+    dump = skep.read(*back_up)["setId"][:8]
     orders = sql(swarm, "select * from orders order by id").split()
-    skep.run("stack", "stop", "shop", *WAIT)
-    use_version(stack, 18)
+    skep.run(*stop_all)
+    use_version(stack, yaml.safe_load(snippet(UPGRADE, "yaml")))
+    assert arguments(install) == [["install", "--yes"]]
     told = stack.deploy()
     assert "PostgreSQL 18 cannot read the files of 17" in told
 
@@ -96,8 +117,8 @@ def test_the_upgrade_loses_no_row(swarm: Swarm) -> None:
         refused = skep.call(*subject, "--yes", *WAIT)
         assert refused.returncode == 1
         assert f"`skep stack restore shop --at {dump} --from offsite`" in refused.stderr
-    skep.run("stack", "restore", "shop", "--at", dump, "--yes", *WAIT)
-    skep.run("stack", "start", "shop", *WAIT)
+    for command in arguments(load.replace(DUMP_ID, dump)):
+        skep.run(*command)
 
     assert sql(swarm, "show server_version").startswith("18")
     assert sql(swarm, "select * from orders order by id").split()[: len(orders)] == orders

@@ -3,7 +3,8 @@
 The backup of a stack is a *set*: a snapshot for each volume, called a *part*, and a last small one, the *seal*. The
 seal's tags are the manifest that names the parts. So the repository alone tells which sets are complete.
 
-See docs/backup-format.md. Unknown tags and fields are ignored, so only a change of meaning needs a new FORMAT.
+See docs/reference/backup-format.md. Unknown tags and fields are ignored, so only a change of meaning needs a new
+FORMAT.
 """
 
 from collections.abc import Mapping, Sequence

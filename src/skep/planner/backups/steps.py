@@ -52,7 +52,7 @@ from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
-"""A step fails after this time without progress."""
+"""A step fails after this time without progress. Dependants wait as long for a dependency that does not return."""
 
 STUCK_S = 60.0
 """The shorter limit for a job that reports errors in TIDY, or in a stop with a deadline. Also see `_finish_stops`."""
