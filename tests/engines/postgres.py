@@ -85,7 +85,7 @@ def build_like_official(engine: HostEngine, image: str, major: int = 0) -> str:
     `sh` is dash, as on Debian. The others have that of busybox, as on Alpine.
     """
     volume = data_mount(major)
-    version = major or _home().name
+    version = major or host_major()
     data = f"{volume}/{major}/docker" if major >= 18 else volume
     server = _conda_entries(major) if major else _server_entries()
     entries = [
@@ -117,6 +117,11 @@ def with_dash(entries: Iterable[Entry]) -> list[Entry]:
 def client_entries() -> list[Entry]:
     """A file system with busybox and psql."""
     return [*example_entries(), *_with_libraries([_home() / "bin/psql"])]
+
+
+def host_major() -> str:
+    """The major version of this host's PostgreSQL, which IMAGE has."""
+    return _home().name
 
 
 def search_path() -> str:

@@ -1,6 +1,7 @@
 """Single volumes, as in docs/data.md, docs/own-server.md and examples/repository: on one node, and on a plain Engine.
 
-Only the repository's address and the paths of files are replaced. The tests' images get the names that the guide has.
+Only the repository's address, the paths of files and PostgreSQL's version are replaced. The tests' images get the
+names that the guide has.
 """
 
 import re
@@ -67,11 +68,12 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
     with ExitStack() as stack:
         engine = stack.enter_context(host_engine())
         postgres.build(engine)
-        engine.docker("tag", postgres.IMAGE, "postgres:17")
+        image = f"postgres:{postgres.host_major()}"  # a restore compares the tag with the version of the files
+        engine.docker("tag", postgres.IMAGE, image)
         engine.docker("tag", restic.build_restic(engine), HELPER_IMAGE)
         skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]})
         stack.callback(skep.remove)
-        (tmp_path / "stack.yml").write_text(snippet("Single volumes", "yaml"))
+        (tmp_path / "stack.yml").write_text(changed(snippet("Single volumes", "yaml"), "postgres:17", image, 1))
         yield Reader(skep, tmp_path, stack.enter_context(restic.rest_server(engine, tmp_path / "repositories")))
 
 
