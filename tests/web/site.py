@@ -83,6 +83,7 @@ def _key(text: str) -> Key:
 class _Front(WholeFront):
     def __init__(self, life: Life) -> None:
         self._life = life
+        self.source = life.core.source
 
 
 class Site:
