@@ -102,8 +102,6 @@ class ResticJobs:
         self._rng = rng
         self._progress: dict[str, tuple[float, JobState]] = {}
         """By job, the monotonic time at which its log was last read, and the state that this gave."""
-        self._swept: set[tuple[str, str]] = set()
-        """The clusters and plain Engines that are known to have no leftover passing job."""
         self._passing: dict[str, Order] = {}
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
@@ -184,12 +182,9 @@ class ResticJobs:
                 async with asyncio.timeout(CLEANUP_S):
                     while state.may_run and not _has_failed_with(state, Cause.NODE_DOWN) and not await self.stop(order):
                         await self._clock.sleep(POLL_MAX_S / 4)
-            await self.remove(order)
-        except (*_RETRIED, RejectedError):
-            self._swept.clear()  # the job may be left over, so the next one looks for it
-        except asyncio.CancelledError:
-            self._swept.clear()
-            raise
+            with suppress(*_RETRIED, RejectedError):  # the next job's sweep tries again
+                await self.remove(order)
+                await self._sweep(order)
         finally:
             self._passing.pop(order.name, None)
         return state.outcome or _timeout_failure(state, limit_s)
@@ -231,7 +226,6 @@ class ResticJobs:
                 while state.outcome is None:
                     try:
                         if not exists:
-                            await self._sweep(order)
                             await self.create(order)
                             exists = True
                         gone = JobFailure(Cause.INTERRUPTED, f"job {order.name} was removed")
@@ -249,14 +243,12 @@ class ResticJobs:
         return state
 
     async def _sweep(self, order: Order) -> None:
-        """Remove the passing jobs that a crash or a failed removal has left in the order's place.
+        """Remove the passing jobs that a crash, a former leader or a failed removal has left in the order's place.
 
         One that still runs is left for a later sweep, because a killed one would leave its lock.
         """
         cluster = order.cluster
         source = (await self._place(order)).source
-        if (cluster, source) in self._swept:
-            return
         labels = {HELPER_LABEL: _PASSING, CONTROLLER_LABEL: self._jobs.controller}
         if source:
             containers = await self._jobs.static.engine(cluster, source).containers(labels)
@@ -265,18 +257,12 @@ class ResticJobs:
             async with self._jobs.manager(cluster) as manager:
                 services = await manager.services({"label": [*map("=".join, labels.items())]})
                 names = [service.name for service in services]
-        is_clean = True
         for name in names:
             driver = self._jobs.named(cluster, name, source)
             may_run = any(part.may_run for part in await driver.observe() or ())
-            if name.removesuffix(DISK) in self._passing:  # a call of `run` is following it
-                continue
-            if may_run:
-                is_clean = False
-            else:
+            is_followed = name.removesuffix(DISK) in self._passing  # by a call of `run`
+            if not (may_run or is_followed):
                 await driver.remove()
-        if is_clean:
-            self._swept.add((cluster, source))
 
     # --- Places
 
