@@ -57,6 +57,8 @@ class Site:
     proxy_host: SshHost
     spare_host: SshHost
     data_host: SshHost
+    has_sets: bool = False
+    """Whether the shop has the two lines `backup: offsite` and `database: postgres`."""
 
     @property
     def hosts(self) -> list[SshHost]:
@@ -69,7 +71,10 @@ class Site:
 
     def edit(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True) -> None:
         parts = ("compose.yaml", "backups.yaml" if has_backups else "volumes.yaml")
-        self.laptop.write("stacks/shop/compose.yaml", "".join((FILES / "shop" / part).read_text() for part in parts))
+        shop = "".join((FILES / "shop" / part).read_text() for part in parts)
+        if self.has_sets:
+            shop = "x-skep: {backup: offsite}\n" + shop.replace("  db:\n", "  db:\n    x-skep: {database: postgres}\n")
+        self.laptop.write("stacks/shop/compose.yaml", shop)
         variables = {"DOMAIN": DOMAIN, "RELEASE": release, "NIGHTLY": NIGHTLY, "UPLOADS_SCHEDULE": uploads_schedule}
         self.laptop.write("stacks/shop/.env", "".join(f"{name}={value}\n" for name, value in variables.items()))
 

@@ -1,13 +1,16 @@
 """The life of one site with all features on, judged by requests answered, rows kept and alerts received."""
 
+import json
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
+from typing import Any
 
 import pytest
 
 from tests.e2e.laptop import NAME
 from tests.e2e.site.customers import Customers, visiting
-from tests.e2e.site.installation import VOLUMES, Site
+from tests.e2e.site.installation import Site
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host_systems import WITH_SYSTEMD
 
@@ -33,6 +36,8 @@ echo 'deb [trusted=yes] file:/srv/updates ./' >/etc/apt/sources.list.d/updates.l
 
 @pytest.mark.timeout(1800)
 def test_a_site_is_released_patched_and_restored(site: Site) -> None:
+    """The uploads begin in the stack's set, and get a policy of their own with the first release."""
+    site = replace(site, has_sets=True)
     with phase("site: first deploy"):
         site.deploy("1", has_backups=False)
     with visiting(site) as customers:
@@ -43,7 +48,7 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
             roll_back(site, customers)
         with phase("site: run a job"), customers.expecting(down=set()):
             run_jobs(site, customers)
-        with phase("site: back up"), customers.expecting(down={"db"}):
+        with phase("site: back up"), customers.expecting(down=set()):
             backed_up = back_up(site, customers)
         with phase("site: patch"), customers.expecting(down={"proxy", "db", "uploads"}):
             patch(site, customers)
@@ -73,13 +78,19 @@ def await_event(site: Site, key: str, reason: str, since_s: float) -> None:
 
 
 def release(site: Site, customers: Customers) -> None:
-    """The release also brings the policies of the backups."""
+    """A set comes first, and skep drills it unasked. The release also brings the uploads' own policy."""
     site.deploy("2", uploads_schedule="@every 20s")
     customers.await_served("2")
+    assert [backup["reason"] for backup in backups(site)["sets"]] == ["release"]
+    eventually(lambda: site.laptop.call("skep", "stack", "wait", "shop", "drill").returncode, 0, poll_s=3)
+
+
+def backups(site: Site) -> dict[str, Any]:
+    return json.loads(site.laptop.skep("stack", "backups", "shop", "-o", "json"))
 
 
 def roll_back(site: Site, customers: Customers) -> None:
-    """The backups go on, although the first release had none."""
+    """The uploads' backups go on, although the first release had none."""
     site.laptop.skep("stack", "rollback", "shop", "--wait")
     customers.await_served("1")
     end_frequent_backups(site)
@@ -106,12 +117,11 @@ def run_jobs(site: Site, customers: Customers) -> None:
 
 
 def back_up(site: Site, customers: Customers) -> set[tuple[str, int]]:
-    """Returns what the backups must have: all that was acknowledged until the database stopped."""
-    for volume in VOLUMES:
-        site.laptop.skep("volume", "backup", volume, "--wait")
-    assert len(site.internet.backups("shop_data")) == 1
-    customers.await_served("1")
-    return customers.acknowledged(until_s=customers.outages[0].began_s)
+    """Returns what the backups must have: all that was acknowledged before them."""
+    began_s = time.monotonic()
+    site.laptop.skep("stack", "backup", "shop", "--wait")
+    site.laptop.skep("volume", "backup", "shop_uploads", "--wait")
+    return customers.acknowledged(until_s=began_s)
 
 
 def patch(site: Site, customers: Customers) -> None:
@@ -132,14 +142,16 @@ def lose_data_host(site: Site) -> None:
     wanted = {(site.data_host.name, "HostDown"), ("shop_db", "WaitingForVolume"), ("shop_uploads", "WaitingForVolume")}
     eventually(lambda: wanted - site.internet.open_problems(), set())
     advice = " ".join(problem["advice"] for problem in site.internet.told("problems"))
-    assert [volume for volume in VOLUMES if f"skep volume restore {volume} --node" not in advice] == []
+    assert "skep stack restore shop --from offsite --node" in advice
+    assert "skep volume restore shop_uploads" in advice
 
 
 def restore(site: Site, customers: Customers) -> None:
     """The scheduled job works again afterwards."""
     began_s = time.time()
-    for volume in VOLUMES:
-        site.laptop.skep("volume", "restore", volume, "--node", site.spare_host.name, "--yes", "--wait")
+    onto_spare_host = ("--node", site.spare_host.name, "--yes", "--wait")
+    site.laptop.skep("stack", "restore", "shop", *onto_spare_host)
+    site.laptop.skep("volume", "restore", "shop_uploads", *onto_spare_host)
     customers.await_served("1")
     await_event(site, "workload/shop_report", "RunSucceeded", began_s)
 

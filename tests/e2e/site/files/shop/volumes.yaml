@@ -1,3 +1,3 @@
 volumes:
   data:
-  uploads:
+  uploads: {x-skep: {backup: {while: running}}}
