@@ -97,6 +97,12 @@ def test_one_command_restores_the_volumes_of_a_waiting_service(stack: str, comma
     assert restore_commands("ab", good, [trouble]) == [f"skep {command} --from offsite --node w2 --wait"]
 
 
+def test_a_shared_volume_is_restored_with_the_stack_that_backs_it_up() -> None:
+    troubles = [replace(waiting("", ""), stranded=("a",), stack=stack, spare_node="w2") for stack in ("files", "shop")]
+    good = {"a": replace(at(0), stack="shop")}
+    assert restore_commands("a", good, troubles) == ["skep stack restore shop --from offsite --node w2 --wait"]
+
+
 TO_RESTORE = "To restore it on another node, and lose what was written since:"
 
 

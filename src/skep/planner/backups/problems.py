@@ -187,7 +187,9 @@ def restore_commands(
     commands: dict[str | tuple[str, ...], str] = {}
     for volume in sorted(volumes, key=lambda volume: not good[volume].stack):
         backup = good[volume]
-        trouble = next((trouble for trouble in waiting if volume in trouble.stranded), None)
+        users = [trouble for trouble in waiting if volume in trouble.stranded]
+        owners = [user for user in users if user.stack == backup.stack]  # another stack may only share the volume
+        trouble = next(iter(owners or users), None)
         options = f"--from {backup.repository} --node {(trouble and trouble.spare_node) or 'NODE'} --wait"
         if backup.stack:
             stack = (trouble and trouble.stack) or backup.stack  # they differ after a rename

@@ -477,13 +477,17 @@ class Monitor:
             )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
             volumes = tuple(saved) if is_engine else self._down[problem.id]
-            keys = (key for key, summary in self._troubled.items() if summary.cluster == problem.cluster)
-            waiting = [*filter(None, map(self._volume_trouble, keys))] if volumes else []
-            return with_backups(problem, volumes, good, wall_s, waiting) if volumes else problem
+            return with_backups(problem, volumes, good, wall_s, self._waiting(problem.cluster)) if volumes else problem
         if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
-            problem = with_backups(problem, trouble.stranded, self.last_backups(problem.cluster), wall_s, [trouble])
+            waiting = [trouble, *self._waiting(problem.cluster)]
+            problem = with_backups(problem, trouble.stranded, self.last_backups(problem.cluster), wall_s, waiting)
             return replace(problem, advice=f"{problem.advice} {trouble.last_resort}".strip())
         return problem
+
+    def _waiting(self, cluster: str) -> list[VolumeTrouble]:
+        """The troubles of all workloads in a cluster that wait for volumes whose node is gone."""
+        keys = (key for key, summary in self._troubled.items() if summary.cluster == cluster)
+        return [*filter(None, map(self._volume_trouble, keys))]
 
     def _volume_trouble(self, key: Key) -> VolumeTrouble | None:
         """The trouble of a workload that waits for volumes whose node is gone."""
