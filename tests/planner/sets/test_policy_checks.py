@@ -7,11 +7,13 @@ import pytest
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.spec import Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import Pin
+from skep.planner.backups.dependency_order import graph_of
 from skep.planner.backups.members import Exclusion, Member, members_of
 from skep.planner.backups.policy_checks import ClusterFacts
 from skep.planner.sets.policy_checks import PolicyEffects, leaving_notes, policy_effects, set_faults, set_notes
+from skep.planner.stacks.before_release import stopped_by_set
 from skep.planner.stacks.delivery import held_back
-from tests.specs.compose.test_stack_backups import shop
+from tests.specs.compose.test_stack_backups import SHOP, shop
 
 RUNNING = "{x-skep: {backup: {while: running}}}"
 UPLOADS = "[uploads:/uploads]"
@@ -88,6 +90,27 @@ def test_a_volume_that_only_another_application_writes_stays_outside() -> None:
 )
 def test_a_fault_has_its_path(old: str, new: str, fault: str) -> None:
     assert fault in faults(shop(old, new))[0]
+
+
+def test_a_service_stops_for_the_volume_of_a_job_that_it_depends_on() -> None:
+    job = "  build: {image: web, volumes: [uploads:/uploads], deploy: {mode: replicated-job}}\n"
+    old = f"{UPLOADS}}}\nvolumes:\n  data:\n  uploads: {RUNNING}"
+    spec = shop(old, f"[uploads:/uploads:ro], depends_on: [build]}}\n{job}volumes:\n  data:\n  uploads:")
+    effects = promise(spec)
+    before_release = stopped_by_set("st", effects.data.members, workloads_of(spec, ""), graph_of([spec]), ())
+    assert (effects.stops, before_release) == (("st_web",), ["st_web"])
+
+
+def test_a_recipe_announces_its_first_drills() -> None:
+    def notes(spec: StackSpec) -> str:
+        unscheduled = replace(spec.contents, backup=replace(promise(spec).policy, drill=""))
+        return str([*set_notes("st", promise(replace(spec, contents=unscheduled)), {}, 0)])
+
+    commands = SHOP[SHOP.index("      dump_of") : SHOP.index("      verify")]
+    with_recipe = notes(shop(commands, "      database: postgres\n"))
+    assert "the first set of each image of st_db is drilled at once" in with_recipe
+    assert "memory for a second st_db" in with_recipe
+    assert "second" not in notes(shop())
 
 
 def test_only_a_swarm_has_sets() -> None:

@@ -11,10 +11,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 
-from skep.model.spec import StackSpec
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer
 from skep.planner.backups.observation import TransferObservation, VolumeUser
+from skep.planner.volumes.checks import writer_of
 
 GRACE_S = 60.0
 """How long dependants wait for the health of a dependency that is optional, or need only have started.
@@ -53,6 +54,17 @@ def dependants_of(names: Collection[str], graph: Graph) -> tuple[Dependant, ...]
         stopped |= needing
     found = (Dependant(name, tuple(need for need in graph[name] if need.service in stopped)) for name in sorted(graph))
     return tuple(dependant for dependant in found if dependant.needs)
+
+
+def stopped_for(volumes: Collection[str], specs: Sequence[WorkloadSpec], graph: Graph) -> list[str]:
+    """The services that a stack's backup stops to read these volumes: their writers, and all that depend on one.
+
+    A job or a service without replicas needs no stop itself, but its dependants do.
+    """
+    writers = {spec.name for spec in specs if writer_of(replace(spec, count=1)).sources.intersection(volumes)}
+    affected = writers | {dependant.name for dependant in dependants_of(writers, graph)}
+    services = (spec for spec in specs if not (spec.restart.once or spec.schedule))
+    return sorted(spec.name for spec in services if spec.name in affected and (spec.count or spec.mode == "global"))
 
 
 def needed_by(dependants: Iterable[Dependant]) -> tuple[str, ...]:

@@ -17,13 +17,12 @@ from skep.model.stack import StackContents
 from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
 from skep.planner.backups.database_files import file_notes
-from skep.planner.backups.dependency_order import dependants_of, graph_of
+from skep.planner.backups.dependency_order import graph_of, stopped_for
 from skep.planner.backups.members import Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
 from skep.planner.backups.stack_volumes import stop_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
-from skep.planner.volumes.checks import writer_of
 
 _PATH = "x-skep.backup"
 
@@ -119,6 +118,7 @@ class PolicyEffects:
     stops: the services that each backup stops.
     unchecked: the services with commands whose file has no health check.
     file_notes: the risks of the volumes that are read while in use, and the dumps that would save a stop.
+    databases: the services with `x-skep.database`.
     """
 
     policy: StackPolicy
@@ -126,6 +126,7 @@ class PolicyEffects:
     stops: tuple[str, ...]
     unchecked: tuple[str, ...]
     file_notes: tuple[str, ...]
+    databases: tuple[str, ...]
 
 
 def policy_effects(
@@ -136,13 +137,13 @@ def policy_effects(
         return None
     data = members_of(stack, contents.backup, specs, pins)
     stopped = {member.volume for member in data.members if member.while_ == "stopped"}
-    stops = {writer.name for writer in map(writer_of, specs) if writer.sources & stopped and not writer.once}
-    dependants = {dependant.name for dependant in dependants_of(stops, graph_of([StackSpec(stack, contents)]))}
-    stops |= {spec.name for spec in specs if spec.name in dependants and not (spec.restart.once or spec.schedule)}
+    stops = stopped_for(stopped, specs, graph_of([StackSpec(stack, contents)]))
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     waited_for = (spec for spec in commanded if not origin_of(spec).options.database)  # a recipe has its own check
     unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
-    return PolicyEffects(contents.backup, data, tuple(sorted(stops)), unchecked, tuple(file_notes(data.members, specs)))
+    databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
+    notes = tuple(file_notes(data.members, specs))
+    return PolicyEffects(contents.backup, data, tuple(stops), unchecked, notes, databases)
 
 
 def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
@@ -178,7 +179,9 @@ def _release_and_drill_notes(stack: str, effects: PolicyEffects, now_s: float) -
     elif policy.before_release:
         yield "a set is also taken before each deploy that changes an image"
     yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
-    if policy.drill:
+    if effects.databases:
+        yield f"the first set of each image of {listing(list(effects.databases))} is drilled at once"
+    if policy.drill or effects.databases:
         needs = "a drill downloads the whole set, and needs free disk space for a second copy of the data"
         dumpers = [f"{stack}_{member.dumped_by}" for member in effects.data.members if member.dumped_by]
         yield f"{needs}, and memory for a second {listing(dumpers)}" if dumpers else needs

@@ -15,9 +15,8 @@ from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Revision
 from skep.model.transfers import TransferState
 from skep.model.views import ServicePlanView
-from skep.planner.backups.dependency_order import Graph, dependants_of
+from skep.planner.backups.dependency_order import Graph, stopped_for
 from skep.planner.backups.members import Member
-from skep.planner.volumes.checks import writer_of
 
 WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
 
@@ -57,10 +56,7 @@ def stopped_by_set(
     needs_stop = {
         member.volume for member in members if member.while_ == "stopped" or f"{stack}_{member.dumped_by}" in idle
     }
-    services = [spec for spec in specs if not (spec.restart.once or spec.schedule)]
-    writers = {spec.name for spec in services if writer_of(replace(spec, count=1)).sources & needs_stop}
-    affected = writers | {dependant.name for dependant in dependants_of(writers, graph)}
-    return sorted(spec.name for spec in services if spec.name in affected - idle)
+    return [name for name in stopped_for(needs_stop, specs, graph) if name not in idle]
 
 
 def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: bool) -> Deploy | None:
