@@ -97,6 +97,7 @@ class Snapshot:
     repository: set only where the snapshots of several are compared.
     image: that of the database whose files it holds. Without a tag, a part has that of its set's only database.
     manual_on: as in `Confirm`.
+    set_reason: why the set of a sealed part was taken.
     """
 
     id: str
@@ -111,11 +112,12 @@ class Snapshot:
     part_of: SetName | None = None
     image: str = ""
     manual_on: str = ""
+    set_reason: SetReason | None = field(default=None, compare=False)
 
     @property
     def reason(self) -> SetReason:
-        """Why it was taken, if it is a volume's own backup."""
-        return SetReason.MANUAL if self.manual_on else SetReason.SCHEDULE
+        """Why it was taken, if it is a backup."""
+        return self.set_reason or (SetReason.MANUAL if self.manual_on else SetReason.SCHEDULE)
 
 
 # --- Actions

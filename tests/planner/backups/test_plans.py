@@ -338,6 +338,8 @@ WAIVER = (
 )
 DRAFT, SAVED = snapshot("d1", 180, kind=SnapshotKind.DRAFT), snapshot("s1", 180, kind=SnapshotKind.REPLACED)
 NAMESAKE, FOREIGN = snapshot("n1", 180, origin="theirs"), snapshot("f1", 180, cluster="test", origin="theirs")
+BY_HAND = snapshot("m1", 180, manual_on="1970-01-01")
+LAST_SCHEDULED = "For the last scheduled one, of 1970-01-01T00:02:00Z, add --at b2"
 ALL = listed(OLD, NEW, DRAFT, SAVED, NAMESAKE, FOREIGN)
 REBUILT = "another cluster named prod took the snapshot, or this one before it was rebuilt"
 PASSED = (
@@ -355,6 +357,9 @@ NONE = "not found: repository offsite has no"
         ({"at_s": 60}, ALL, ["b1", PASSED]),
         ({}, listed(NAMESAKE, snapshot("e1", 240, origin="second")), ["e1", REBUILT, PASSED]),
         ({"snapshot": "s"}, ALL, ["s1"]),
+        ({}, listed(OLD, NEW, BY_HAND), ["m1", f"this backup was taken by hand. {LAST_SCHEDULED}"]),
+        ({"snapshot": "m1"}, listed(NEW, BY_HAND), ["m1"]),
+        ({}, listed(BY_HAND), ["m1"]),
         ({}, listed(NAMESAKE), ["n1", REBUILT]),
         ({"snapshot": "b"}, ALL, "refused: 2 snapshots start with b. Give more of the ID"),
         ({"snapshot": "d1"}, ALL, f"{NONE} snapshot d1 of volume data: see `skep volume history data`"),

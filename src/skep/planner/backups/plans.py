@@ -56,7 +56,7 @@ from skep.planner.backups.database_files import live_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
-from skep.planner.backups.reports import ID_SHOWN, describe_step, noun_and_name, subject_of
+from skep.planner.backups.reports import ID_SHOWN, describe_step, last_scheduled_notes, noun_and_name, subject_of
 from skep.planner.backups.safeguards import is_worth_saving, unmanaged_refusal, writes_live_copy
 from skep.planner.backups.steps import steps_of
 from skep.planner.explain.object_problems import listing
@@ -478,6 +478,8 @@ def with_snapshots(
     dumps = [snapshot for snapshot in others if is_stopped and snapshot and snapshot.kind is SnapshotKind.DUMP]
     chosen = [None if snapshot in dumps else snapshot for snapshot in (first, *others)]
     notes = _notes_on_sets(filter(None, chosen))
+    if not (request.snapshot or request.at_s):
+        notes += last_scheduled_notes(first, _backups(transfer, listings[0], 0.0))
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
 

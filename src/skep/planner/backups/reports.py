@@ -1,7 +1,10 @@
 """The texts about a transfer that users see: the sentence of its step, advice after a failure, and its events."""
 
-from skep.model.durations import duration_text
-from skep.model.restic import Cause
+from collections.abc import Iterable
+
+from skep.model.backup_sets import BackupSet, SetReason
+from skep.model.durations import duration_text, time_text
+from skep.model.restic import Cause, Snapshot
 from skep.model.sets import StackTransfer
 from skep.model.sizes import size_text
 from skep.model.transfers import (
@@ -83,6 +86,18 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
             commands.append(f"skep volume restore {item.volume} {saved} --yes --wait")
     stack = transfer.stack
     return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack}") if commands else ()
+
+
+def last_scheduled_notes(newest: BackupSet | Snapshot, backups: Iterable[BackupSet | Snapshot]) -> list[str]:
+    """Name the last scheduled backup if the newest is another: users take one by hand just after an accident."""
+    scheduled = [backup for backup in backups if backup.reason is SetReason.SCHEDULE]
+    if newest.reason is SetReason.SCHEDULE or not scheduled:
+        return []
+    noun = "set" if isinstance(newest, BackupSet) else "backup"
+    how = "by hand" if newest.reason is SetReason.MANUAL else "before a release"
+    last = max(scheduled, key=lambda backup: backup.time_s)
+    way = f"For the last scheduled one, of {time_text(last.time_s)}, add --at {last.id[:ID_SHOWN]}"
+    return [f"this {noun} was taken {how}. {way}"]
 
 
 def noun_and_name(transfer: Transfer | StackTransfer | Reservation) -> tuple[str, str]:

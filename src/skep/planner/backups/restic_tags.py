@@ -102,16 +102,20 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
         replace(snapshot, kind=SnapshotKind.DRAFT) if snapshot.part_of and snapshot.id not in sealed else snapshot
         for _, snapshot in found
     )
-    servers = {backup.name: _only_server_image(backup) for backup in sets.values()}
-    snapshots = (
-        replace(snapshot, image=snapshot.image or servers.get(snapshot.part_of, "")) if snapshot.part_of else snapshot
-        for snapshot in snapshots
-    )
+    by_name: dict[SetName | None, BackupSet] = {backup.name: backup for backup in sets.values()}
+    snapshots = (_as_part_of(by_name.get(snapshot.part_of), snapshot) for snapshot in snapshots)
     return Listing(
         tuple(sorted(snapshots, key=lambda snapshot: snapshot.time_s)),
         origin,
         tuple(sorted(sets.values(), key=lambda backup: backup.time_s)),
     )
+
+
+def _as_part_of(backup: BackupSet | None, snapshot: Snapshot) -> Snapshot:
+    """Add to a snapshot what only the seal of its set tells, if it has one."""
+    if backup is None:
+        return snapshot
+    return replace(snapshot, image=snapshot.image or _only_server_image(backup), set_reason=backup.reason)
 
 
 def _only_server_image(backup: BackupSet) -> str:

@@ -6,13 +6,13 @@ took it: a rebuilt cluster keeps its name, and gets a new origin.
 
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet, SetReason
+from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot
 from skep.model.sizes import size_text
 from skep.planner.backups.clocks import future_refusal, is_future
-from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.backups.reports import ID_SHOWN, last_scheduled_notes
 
 
 def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
@@ -86,17 +86,9 @@ def for_drill(listing: Listing, last_set_id: str, now_s: float) -> Listing:
 
 
 def unscheduled_notes(listing: Listing, newest: BackupSet) -> list[str]:
-    """Name the last scheduled set if the newest is another: users take one by hand just after an accident."""
+    """Name the last scheduled set if the newest is another."""
     own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
-    scheduled = [backup for backup in own if backup.is_whole and backup.reason is SetReason.SCHEDULE]
-    if newest.reason is SetReason.SCHEDULE or not scheduled:
-        return []
-    how = "by hand" if newest.reason is SetReason.MANUAL else "before a release"
-    last = scheduled[-1]
-    return [
-        f"this set was taken {how}. For the last scheduled one, of {time_text(last.time_s)}, add --at "
-        f"{last.id[:ID_SHOWN]}"
-    ]
+    return last_scheduled_notes(newest, (backup for backup in own if backup.is_whole))
 
 
 def is_taken_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
