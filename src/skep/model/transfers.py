@@ -291,6 +291,7 @@ class TransferItem:
     is_done: the present step has nothing more to do for it.
     awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
     image: that of the database which has written the volume, if any. Its snapshots record that.
+    live_image, next_image: the image that this database's service has in the Swarm, and that of its next start.
 
     The other fields are for the volumes of a stack:
 
@@ -328,6 +329,8 @@ class TransferItem:
     awaits: str = ""
     source: str = ""
     image: str = ""
+    live_image: str = ""
+    next_image: str = ""
 
     @property
     def loads_in_place(self) -> bool:

@@ -9,22 +9,22 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from skep.model.views import Caller
-from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application, with_application
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.stack_files import SHOP
 
 pytestmark = pytest.mark.slow
 
 ANN = Caller("ann")
-TAGS = ("17", "17.5", "18", "latest")
+IMAGES = ("postgres:17", "postgres:17.5", "postgres:18", "postgres:latest", "mariadb:10.11", "mariadb:11.8")
 
 
-async def stopped_with_17(app: Application) -> str:
+async def stopped_with(app: Application, image: str) -> str:
     """Take a dump of the running database, and stop the stack. Returns the ID of that set."""
-    for number, tag in enumerate(TAGS):
-        app.sim.world.registry[f"postgres:{tag}"] = f"sha256:{str(number) * 64}"
+    for number, known in enumerate(IMAGES):
+        app.sim.world.registry[known] = f"sha256:{str(number) * 64}"
         for machine in app.sim.world.machines.values():
-            machine.host.images[f"postgres:{tag}"] = f"sha256:{str(number) * 64}"
-    app.db["image"] = "postgres:17"
+            machine.host.images[known] = f"sha256:{str(number) * 64}"
+    app.db["image"] = image
     await app.open()
     dump = await app.do(BACKUP)
     await app.core.lifecycle.carry_out("stop", SHOP, (), ANN)
@@ -48,7 +48,7 @@ async def transfer_volume(app: Application, kind: TransferKind, **fields: Any) -
 @with_application
 async def test_the_files_from_before_a_major_upgrade_are_refused(app: Application) -> None:
     app.policy["before_release"] = True
-    dump = await stopped_with_17(app)
+    dump = await stopped_with(app, "postgres:17")
     await deploy_image(app, "postgres:18")
     assert len(app.sealed()) == 2
     refusal = (
@@ -68,7 +68,7 @@ async def test_the_files_from_before_a_major_upgrade_are_refused(app: Applicatio
 @pytest.mark.parametrize("has_tried", [False, True])
 def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: bool) -> None:
     async def test(app: Application) -> None:
-        await stopped_with_17(app)
+        await stopped_with(app, "postgres:17")
         for machine in app.sim.world.machines.values():
             del machine.host.images["postgres:18"]
         await deploy_image(app, "postgres:18")
@@ -88,8 +88,18 @@ def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: boo
 
 
 @with_application
+async def test_a_volumes_restore_names_the_last_scheduled_set_too(app: Application) -> None:
+    app.policy["schedule"] = "*/10 * * * *"
+    await app.open()
+    await app.sim.clock.sleep(700)
+    await app.do(BACKUP)
+    plan = await app.core.transfers.plan(TransferRequest(TransferKind.RESTORE, UPLOADS, "ann"))
+    assert "this backup was taken by hand. For the last scheduled one" in str(plan.notes)
+
+
+@with_application
 async def test_the_seal_knows_the_version_of_a_part_without_a_tag(app: Application) -> None:
-    await stopped_with_17(app)
+    await stopped_with(app, "postgres:17")
     await app.do(BACKUP)
     snapshots = app.restic.repository.snapshots
     snapshots[:] = [
@@ -105,7 +115,7 @@ async def test_the_seal_knows_the_version_of_a_part_without_a_tag(app: Applicati
 
 @with_application
 async def test_the_advice_for_a_copy_never_restores_the_live_stack(app: Application) -> None:
-    dump = await stopped_with_17(app)
+    dump = await stopped_with(app, "postgres:17")
     await app.do(BACKUP)
     app.name = "copy"
     await deploy_image(app, "postgres:18")
@@ -115,7 +125,7 @@ async def test_the_advice_for_a_copy_never_restores_the_live_stack(app: Applicat
 
 @with_application
 async def test_the_snapshots_of_a_volume_record_their_version(app: Application) -> None:
-    await stopped_with_17(app)
+    await stopped_with(app, "postgres:17")
     await transfer_volume(app, TransferKind.BACKUP)
     await deploy_image(app, "postgres:17.5")
     saved = (await transfer_volume(app, TransferKind.RESTORE)).saved_snapshot
@@ -142,3 +152,18 @@ async def test_a_dump_of_less_than_half_the_last_gets_a_warning(app: Application
     assert backup.state == "succeeded"
     assert re.match("shop_db may have lost data: its dump has .*, and the last one had ", backup.warning)
     await app.do(BACKUP)
+
+
+@with_application
+async def test_a_restore_gives_the_files_their_version_before_the_next_start(app: Application) -> None:
+    dump = await stopped_with(app, "mariadb:10.11")
+    await deploy_image(app, "mariadb:11.8")
+    for _ in range(2):
+        await app.start(RESTORE, force=True, set_id=dump)
+        assert (await app.result()).state == "succeeded"
+        await app.do(BACKUP)
+        await app.plan(RESTORE)
+    await deploy_image(app, "mariadb:10.11")
+    await app.do(BACKUP)
+    with pytest.raises(RefusedError, match=r"runs mariadb:10.11.*from mariadb:11.8"):
+        await app.plan(RESTORE)

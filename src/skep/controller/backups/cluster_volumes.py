@@ -133,7 +133,9 @@ class ClusterVolumes:
             spec.name: await self.observations.record(spec.key) for spec in survey.specs if database_volumes(spec)
         }
         settled = {name: record.settled_image or record.settled_image_spec for name, record in records.items()}
-        return replace(survey, settled_images=settled), data.node(node_id)
+        return replace(survey, settled_images=settled, restored=self.pins.transfers.restored(cluster)), data.node(
+            node_id
+        )
 
     def is_plain(self, cluster: str) -> bool:
         """Whether the cluster is known to consist of plain Engines."""

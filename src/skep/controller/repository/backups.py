@@ -7,7 +7,16 @@ from dataclasses import dataclass, replace
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.backup_policy import full_name
-from skep.model.transfers import Reservation, StoredTransfer, StoredTransfers, Transfer, TransferRecord, TransferStep
+from skep.model.transfers import (
+    Reservation,
+    StoredTransfer,
+    StoredTransfers,
+    Transfer,
+    TransferItem,
+    TransferKind,
+    TransferRecord,
+    TransferStep,
+)
 from skep.store.documents import TRANSFERS_PATH
 
 
@@ -160,6 +169,14 @@ class TransferRecords:
         documents = (document for document in self._documents.known.values() if document.cluster == cluster)
         found = (stored for document in documents for stored in document.transfers if stored.transfer.stack == stack)
         return [replace(stored, transfer=self._shown(stored.transfer)) for stored in found]
+
+    def restored(self, cluster: str) -> dict[str, TransferItem]:
+        """By volume, its item in the last kept restore that has filled it."""
+        documents = (document for document in self._documents.known.values() if document.cluster == cluster)
+        kept = (stored for document in documents for stored in document.transfers)
+        restores = (stored for stored in kept if stored.transfer.kind is TransferKind.RESTORE)
+        oldest_first = sorted(restores, key=lambda stored: stored.transfer.created_s)
+        return {item.volume: item for stored in oldest_first for item in stored.items if item.fill == "pinned"}
 
     # --- Volumes and nodes in use
 

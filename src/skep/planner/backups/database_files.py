@@ -5,7 +5,7 @@ wrote the files with the one that will read them. A dump has neither limit.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.database_images import major_of, server_in
@@ -14,10 +14,13 @@ from skep.model.durations import time_text
 from skep.model.engine import Service
 from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
 from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.service_stop import is_stopped
 from skep.model.spec import WorkloadSpec
+from skep.model.transfers import TransferItem
 from skep.planner.backups.members import Member
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.service_spec import image_of
+from skep.planner.volumes.changes import VolumeSurvey
 
 WAY_PAST = "If you know that the server can read them, add --any-version"
 
@@ -79,6 +82,22 @@ def writing_image(
     image = live.get(spec.name, spec.image)
     earlier = "" if _leaves_image(spec) else unaliased(settled.get(spec.name, ""))
     return earlier if earlier and not can_read(image, earlier) else image
+
+
+def with_images(item: TransferItem, survey: VolumeSurvey) -> TransferItem:
+    """Give an item the images of the database in its volume, if it holds one.
+
+    A restore makes files for the image of the next start. Until that start, the service still has its earlier image.
+    """
+    if (spec := database_of(item.volume, survey.specs)) is None:
+        return item
+    live = live_images(survey.data.services)
+    item = replace(item, live_image=live.get(spec.name, ""), next_image=_reading_image(spec, live))
+    is_at_rest = any(service.name == spec.name and is_stopped(service.spec) for service in survey.data.services)
+    restored = survey.restored.get(item.volume)
+    if is_at_rest and restored and restored.live_image == item.live_image:
+        return replace(item, image=restored.next_image)
+    return replace(item, image=writing_image(item.volume, survey.specs, live, survey.settled_images))
 
 
 def _leaves_image(spec: WorkloadSpec) -> bool:

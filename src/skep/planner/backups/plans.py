@@ -52,7 +52,7 @@ from skep.model.volumes import (
     without_pins,
 )
 from skep.planner.backups.clocks import future_refusal, is_future
-from skep.planner.backups.database_files import live_images, writing_image
+from skep.planner.backups.database_files import with_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
@@ -165,9 +165,7 @@ def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
             if mount.get("Source") == volume:
                 labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
     item = TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
-    return replace(
-        item, image=writing_image(volume, survey.specs, live_images(survey.data.services), survey.settled_images)
-    )
+    return with_images(item, survey)
 
 
 def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:

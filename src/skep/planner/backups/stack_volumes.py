@@ -25,6 +25,7 @@ from skep.model.transfers import (
     TransferStep,
 )
 from skep.planner.backups import plans
+from skep.planner.backups.database_files import with_images
 from skep.planner.backups.dependency_order import in_start_order
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
 from skep.planner.backups.reports import ID_SHOWN, describe_step
@@ -61,9 +62,8 @@ def is_unused(survey: VolumeSurvey, document: StoredTransfers, presence: VolumeP
 def with_homes(items: Iterable[TransferItem], survey: VolumeSurvey) -> tuple[TransferItem, ...]:
     """Give the items their present nodes, their labels, and the images of their databases."""
     pairs = ((item, plans.item_with_home(survey, item.volume)) for item in items)
-    return tuple(
-        replace(item, home_id=now.home_id, home=now.home, labels=now.labels, image=now.image) for item, now in pairs
-    )
+    placed = (replace(item, home_id=now.home_id, home=now.home, labels=now.labels) for item, now in pairs)
+    return tuple(with_images(item, survey) for item in placed)
 
 
 def with_targets(

@@ -14,6 +14,7 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled, is_updating
 from skep.model.service_update import STORED_LOGIN, safe_update
 from skep.model.spec import WorkloadSpec
+from skep.model.transfers import TransferItem
 from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, with_pins, without_pins
 from skep.planner.render.constraints import node_meets
 from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked, pinned_by, unmet_constraints
@@ -25,12 +26,14 @@ class VolumeSurvey:
     """A whole Swarm, its declared workloads, and the sites of its volumes by name.
 
     settled_images: by a database's name, the last image whose rollout has succeeded. Only transfers read these.
+    restored: by volume, its item in the last restore that has filled it. Only transfers read these too.
     """
 
     data: SwarmData
     specs: Sequence[WorkloadSpec]
     sites: Mapping[str, VolumeSite]
     settled_images: Mapping[str, str] = field(default_factory=dict)
+    restored: Mapping[str, TransferItem] = field(default_factory=dict)
 
     def site(self, volume: str) -> VolumeSite:
         return self.sites.get(volume) or site_of(self.data, volume)
