@@ -53,7 +53,9 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
         with phase("site: patch"), customers.expecting(down={"proxy", "db", "uploads"}):
             patch(site, customers)
         assert customers.acknowledged() <= customers.stored()
-        assert site.internet.told("problems") == []
+        # A rollback leaves the data as it is, and says so until the backup by hand has accepted that.
+        assert {problem["reason"] for problem in site.internet.told("problems")} == {"DataNotRolledBack"}
+        assert site.internet.open_problems() == set()
         site.internet.heartbeats.requests.clear()
 
         with phase("site: lose a host and restore"), customers.expecting(down={"db", "uploads"}):
