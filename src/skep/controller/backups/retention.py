@@ -107,9 +107,9 @@ class Retentions:
         return {item.snapshot for stored in self.transfers.unfinished() for item in stored.items}
 
     async def _surplus_of_volume(self, covered: CoveredVolume, listing: Listing) -> list[str]:
-        """The IDs of the snapshots to forget. There are none if the policy has changed meanwhile."""
+        """The IDs of the snapshots to forget. There are none if the repository or `keep` has changed meanwhile."""
         now = (await self.policies.all()).get(covered.name)
-        if now is None or now.policy != covered.policy:
+        if now is None or (now.policy.to, now.policy.keep) != (covered.policy.to, covered.policy.keep):
             return []
         good = self.transfers.of(covered.cluster, covered.volume).last_good
         spared = self._in_use() | ({good.snapshot} if good else set())
@@ -119,7 +119,7 @@ class Retentions:
     async def _surplus_of_stack(
         self, covered: CoveredStack, listing: Listing, before: StackTransferRecord
     ) -> list[str]:
-        """As `_surplus_of_volume`. `before` precedes the listing."""
+        """The IDs of the snapshots to forget, or none if the policy has changed. `before` precedes the listing."""
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
         if document is None or policy_of(document) != covered.policy:
             return []
