@@ -8,7 +8,7 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.database_images import major_of, server_in
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.planner.backups.database_files import can_read, database_volumes, set_mismatches, upgrade_notes
+from skep.planner.backups.database_files import Mismatch, can_read, database_volumes, set_mismatches, upgrade_notes
 from skep.planner.backups.policy_checks import policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_notes
 from tests.specs.compose.reading import read
@@ -137,3 +137,9 @@ def test_a_plan_warns_of_another_major_version_of_postgresql() -> None:
     [note] = upgrade_notes(before, specs(stack("postgres:18", "/var/lib/postgresql")))
     assert "PostgreSQL 18 cannot read the files of 17 in volume st_data" in note
     assert not [*upgrade_notes(before, specs(stack("postgres:17.5")))]
+
+
+@pytest.mark.parametrize(("writer", "is_advised"), [("postgres:17", True), ("postgres:latest", False)])
+def test_a_refusal_advises_only_an_image_that_the_service_lacks(writer: str, is_advised: bool) -> None:
+    refusal = Mismatch("shop_data", "shop_db", "postgres:latest", writer).refusal()
+    assert ("give shop_db the image" in refusal, "--any-version" in refusal) == (is_advised, True)

@@ -164,7 +164,7 @@ class Mismatch:
             ways.append(f"The last dump is of {time_text(dump_s)}. To load it, run `{dump_command}`")
         else:
             ways.append("The repository has no dump of it")
-        if self.writer:
+        if self.writer and self.writer != self.reader:  # with the same tag and no digest, that would change nothing
             ways.append(f"To use the files, first give {self.service} the image {self.writer}")
         return ". ".join([*ways, WAY_PAST])
 
