@@ -485,7 +485,9 @@ def test_a_rival_is_the_change_that_is_in_force(
 def test_waiting_ends_1_when_another_apply_took_the_place(
     shell: Shell, front: FrontDouble, web: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skep.cli.wait.describe_superseding", lambda history, generation, **_: f"after {generation}: {len(history)}")
+    monkeypatch.setattr(
+        "skep.cli.wait.describe_superseding", lambda history, generation, **_: f"after {generation}: {len(history)}"
+    )
     front.script.extend([(GROUP, BUSY), (GROUP, replace(DONE, generation=6, observed_generation=6))])
     result = shell.skep("apply", "-f", web, "--wait")
     assert (result.code, result.err.splitlines()[-1]) == (1, "skep: workload/web failed: 3/3 Replaced: after 4: 6")

@@ -8,7 +8,8 @@ from skep.docker.node_image import Entry, example_entries, libraries
 from tests.engines import conda
 from tests.engines.host import EngineMissingError, HostEngine
 
-IMAGE = "skep/postgres:1"
+IMAGE = "skep/postgres-rows:1"
+"""An image of a user's own. Named `postgres`, it would need a tag with its version, or a restore is refused."""
 DATA = "/var/lib/postgresql/data"
 SECOND_SERVER = f"{DATA}/second-server"
 """A file that a container leaves if another one has the directory open. PostgreSQL cannot see into other containers."""

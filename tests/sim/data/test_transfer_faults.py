@@ -28,6 +28,7 @@ CASES = [
     for step in steps_of(kind)
     for fault in FAULTS
     if kind is MOVE or fault != "source dies"  # the others have one node
+    if (kind, step) != (RESTORE, TransferStep.TIDY)  # a restore leaves no draft to discard
 ]
 
 
