@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.laptop import NAME
-from tests.e2e.site.customers import Customers, visiting
+from tests.e2e.site.customers import Customers, Outage, visiting
 from tests.e2e.site.installation import Site
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host_systems import WITH_SYSTEMD
@@ -152,7 +152,10 @@ def restore(site: Site, customers: Customers) -> None:
     """The scheduled job works again afterwards."""
     began_s = time.time()
     onto_spare_host = ("--node", site.spare_host.name, "--yes", "--wait")
+    stopped_s = time.monotonic()
     site.laptop.skep("stack", "restore", "shop", *onto_spare_host)
+    # A stack's restore also stops the database's dependants, so orders cannot reach it until the command has ended.
+    customers.outages.append(Outage("db", stopped_s, time.monotonic()))
     site.laptop.skep("volume", "restore", "shop_uploads", *onto_spare_host)
     customers.await_served("1")
     await_event(site, "workload/shop_report", "RunSucceeded", began_s)
