@@ -61,7 +61,7 @@ POLL_MAX_S = 2.0
 CLEANUP_S = 30.0
 """How long `run` waits for a job to stop, so that restic can give its lock back."""
 
-# The values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left.
+# The values of HELPER_LABEL. No document names a passing job, so the next one removes what a crash has left.
 _STORED = "stored"
 _PASSING = "passing"
 
