@@ -51,6 +51,7 @@ class ServiceOptions:
     dump_of: the full name of the volume that the output of `dump` replaces in the set.
     dump, load, verify: shell commands. They are hidden like variables.
     database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
+    domains: the names that its generated router serves, in lower-case ASCII. The router's labels are in its body.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -74,6 +75,7 @@ class ServiceOptions:
     load: str = field(default="", repr=False)
     verify: str = field(default="", repr=False)
     database: Database = ""
+    domains: tuple[str, ...] = ()
 
     @property
     def is_dumped(self) -> bool:

@@ -77,11 +77,41 @@ class UrlState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class ProxyView:
+    """The last probe of a domain through the proxy on one node. `node` is that node's name."""
+
+    node: str
+    address: str
+    answers: bool
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class DomainView:
+    """A name at which visitors reach a service. `state` says whether they get an answer, as far as skep can see.
+
+    `detail` describes the last reply. If that was no answer, `cause` names the known events that explain it, and
+    `advice` says what to do. `proxies` is empty for a service that has only a `url`.
+    `throughDns` is the state of the probe that follows DNS. It is unknown until that has succeeded once.
+    """
+
+    name: str
+    state: UrlState = UrlState.UNKNOWN
+    detail: str = ""
+    cause: str = ""
+    advice: str = ""
+    proxies: tuple[ProxyView, ...] = ()
+    through_dns: UrlState = UrlState.UNKNOWN
+
+
+@dataclass(frozen=True, slots=True)
 class UrlView:
     """The URL of the workload `service`, without its query. `detail` describes the last reply, such as HTTP 502.
 
     `advice` says what to check if that reply was no answer. `confirmed`: the URL has answered after a proxy had the
     time to read the service's present labels, and is no problem now.
+    `domains` has each of the service's domains, or else the host of its URL. For a service with `domain`, `url` is the
+    first one's, and `state` covers all of them as seen through the proxies, whatever DNS says.
     """
 
     service: str
@@ -90,6 +120,7 @@ class UrlView:
     detail: str = ""
     advice: str = ""
     confirmed: bool = False
+    domains: tuple[DomainView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,6 +78,7 @@ class OptionsPart(Properties):
     load: str = ""
     verify: str = ""
     database: Database = ""
+    domains: tuple[str, ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

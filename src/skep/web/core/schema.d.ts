@@ -206,6 +206,16 @@ export interface DiskUse {
   inodesFree: number;
 }
 
+export interface DomainView {
+  name: string;
+  state: UrlState;
+  detail: string;
+  cause: string;
+  advice: string;
+  proxies: Array<ProxyView>;
+  throughDns: UrlState;
+}
+
 export interface DrainBody {
   cluster?: string;
   why?: string;
@@ -655,6 +665,13 @@ export interface ProblemView {
 }
 
 export type Proof = "files restored" | "verified";
+
+export interface ProxyView {
+  node: string;
+  address: string;
+  answers: boolean;
+  detail: string;
+}
 
 export interface RebuildBody {
   files: Array<FileBody>;
@@ -1372,6 +1389,7 @@ export interface UrlView {
   detail: string;
   advice: string;
   confirmed: boolean;
+  domains: Array<DomainView>;
 }
 
 export interface VolumeChangeView {
