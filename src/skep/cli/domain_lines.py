@@ -1,0 +1,167 @@
+"""The lines that name each domain and say whether it answers. They begin `skep status` and end `skep install`."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from skep.cli.output import INDENT, display_width, plain
+
+View = Mapping[str, Any]
+
+RESULTS = {
+    "failing": "does not answer",
+    "halted": "is down during a backup, restore or move",
+    "stopped": "is down while a service is stopped",
+    "paused": "is not probed until `skep resume`",
+    "unknown": "is not probed yet",
+    "answering": "answers",
+}
+"""The words for each state of a domain or URL. Worst first."""
+
+DOWN = ("failing", "halted", "stopped")
+"""The states in which visitors get no answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Domain:
+    """A domain of the workload `service`, or the host of its `url`. The fields are those of `DomainView`."""
+
+    name: str
+    service: str
+    url: str
+    state: str
+    detail: str = ""
+    cause: str = ""
+    advice: str = ""
+    proxies: tuple[View, ...] = ()
+    through_dns: str = "unknown"
+
+    @property
+    def working(self) -> list[View]:
+        """The proxies through which the domain answers."""
+        return [proxy for proxy in self.proxies if proxy["answers"]]
+
+    @property
+    def is_misdirected(self) -> bool:
+        """Whether a proxy works, but DNS does not lead to it."""
+        return self.through_dns == "failing" and bool(self.working)
+
+    @property
+    def is_well(self) -> bool:
+        return self.state == "answering" and len(self.working) == len(self.proxies)
+
+    @property
+    def result(self) -> str:
+        """The rest of a sentence that begins with the name."""
+        count = len(self.proxies)
+        through = f"through {len(self.working)} of {count} {'proxy' if count == 1 else 'proxies'}"
+        if self.is_misdirected:
+            return f"does not answer through DNS, but {through}"
+        if self.state != "answering":
+            detail = self.detail if self.state in DOWN else ""
+            return ": ".join(filter(None, (RESULTS[self.state], detail)))
+        if not self.proxies:
+            return "answers"
+        return f"answers {through}" + ("" if self.through_dns == "answering" else ", not yet through DNS")
+
+
+def domains_of(url: View | None) -> list[Domain]:
+    """The domains in a service's `UrlView`. An older server reports only the URL, or nothing."""
+    if not url:
+        return []
+    found = url.get("domains") or [{**url, "name": _address(url["url"]).partition("/")[0]}]
+    return [_domain(view, url) for view in found]
+
+
+def _domain(view: View, url: View) -> Domain:
+    domain = Domain(
+        name=view["name"],
+        service=url["service"],
+        url=url["url"],
+        state=view["state"] if view["state"] in RESULTS else "unknown",
+        detail=view["detail"],
+        cause=view.get("cause", ""),
+        advice=view["advice"],
+        proxies=tuple(view.get("proxies", ())),
+        through_dns=view.get("throughDns", "unknown"),
+    )
+    return replace(domain, state="failing") if domain.is_misdirected else domain
+
+
+def _address(url: str) -> str:
+    """A URL without its scheme and its last slash."""
+    return url.partition("://")[2].removesuffix("/")
+
+
+def domains(views: Iterable[View]) -> list[Domain]:
+    """The domains of these objects, the worst first. Services that share a host are told apart by their URLs."""
+    found = [domain for view in views for domain in domains_of(view.get("url"))]
+    uses = Counter(domain.name for domain in found)
+    named = [_with_path(domain) if uses[domain.name] > 1 else domain for domain in found]
+    return sorted(named, key=lambda domain: (list(RESULTS).index(domain.state), domain.is_well, domain.name))
+
+
+def _with_path(domain: Domain) -> Domain:
+    address = _address(domain.url)
+    return replace(domain, name=address) if address.startswith(domain.name) else domain
+
+
+def domain_lines(views: Iterable[View]) -> list[str]:
+    """A heading, a line for each domain of these objects, and then each cause and advice once. Empty without domains.
+
+    `views` are objects of /v1/status. The line of a domain that answers names no service, so a script that
+    searches the status for a service's name finds only the table's row.
+    """
+    found = domains(views)
+    if not found:
+        return []
+    width = max(display_width(plain(domain.name)) for domain in found)
+    rows = [_row(domain, width) for domain in found]
+    return [f"Domains: {summary(found)}", *(INDENT + line for line in (*rows, *notes(found)))]
+
+
+def summary(found: Sequence[Domain]) -> str:
+    """How many of the domains answer, such as `2 of 3 answer`."""
+    answering = sum(domain.state == "answering" for domain in found)
+    return f"{answering} of {len(found)} {'answers' if 1 in (answering, len(found)) else 'answer'}"
+
+
+def _row(domain: Domain, width: int) -> str:
+    name = plain(domain.name)
+    return f"{name}{' ' * (width - display_width(name))}  {plain(domain.result)}"
+
+
+def notes(found: Sequence[Domain]) -> list[str]:
+    """The causes, proxies and advice. Each stands once, and names its domains unless it holds for all in trouble."""
+    troubled = [domain for domain in found if domain.state in DOWN or any(_notes(domain))]
+    names: dict[tuple[str, str], list[str]] = {}
+    for domain in troubled:
+        for note in _notes(domain):
+            names.setdefault(note, []).append(domain.name)
+    lines = []
+    for label, text in sorted(names, key=lambda note: _LABELS.index(note[0])):
+        own = names[label, text]
+        scope = "" if len(own) == len(troubled) else f" ({', '.join(own)})"
+        lines.append(plain(f"{label}{scope}: {text}"))
+    return lines
+
+
+_LABELS = ("Cause", "Proxy", "DNS", "To do")
+
+
+def _notes(domain: Domain) -> Iterator[tuple[str, str]]:
+    """The label and the text of each note about a domain. If no proxy works, the domain's own line says enough."""
+    if domain.cause:
+        yield "Cause", domain.cause
+    for proxy in domain.proxies if domain.working else ():
+        if not proxy["answers"]:
+            yield "Proxy", ": ".join(filter(None, (f"no answer through {_host(proxy)}", proxy["detail"])))
+    if domain.is_misdirected:
+        yield "DNS", f"leads to no working proxy. These hosts have one: {', '.join(map(_host, domain.working))}"
+    if domain.advice:
+        yield "To do", domain.advice
+
+
+def _host(proxy: View) -> str:
+    return f"{proxy['node']} ({proxy['address']})"
