@@ -44,7 +44,7 @@ services:
       - {{target: 443, published: 443, mode: host}}
     networks: [proxy]
     volumes:
-      - certificates:/certificates  # one on each manager; it needs no backup
+      - certificates:/certificates
       - /var/run/docker.sock:/var/run/docker.sock:ro  # to read the labels; it also gives control of the Swarm
     logging:
       driver: json-file
@@ -69,7 +69,8 @@ networks:
     name: proxy
 
 volumes:
-  certificates:
+  certificates:  # each manager has its own, and a new one orders new certificates
+    x-skep: {{disposable: true}}
 """
 
 
