@@ -205,5 +205,6 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file(
         {"environment": {"PGDATA": "/data", "POSTGRES_PASSWORD": "a"}, "x-skep": {"database": "postgres"}}, **SETS
     ),
+    stack_file({"x-skep": {"domain": ["shop.example.org", "example.org"], "port": 80, "middlewares": ["auth@file"]}}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""

@@ -52,6 +52,7 @@ class ServiceOptions:
     dump, load, verify: shell commands. They are hidden like variables.
     database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
     domains: the names that its generated router serves, in lower-case ASCII. The router's labels are in its body.
+    port, middlewares: the container's port that the router leads to, and the user's Traefik middlewares on the way.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -76,6 +77,8 @@ class ServiceOptions:
     verify: str = field(default="", repr=False)
     database: Database = ""
     domains: tuple[str, ...] = ()
+    port: int = 0
+    middlewares: tuple[str, ...] = ()
 
     @property
     def is_dumped(self) -> bool:

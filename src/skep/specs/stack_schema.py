@@ -27,6 +27,7 @@ from skep.model.stack import (
     StackService,
 )
 from skep.specs.backup_policy import BackupPart, StackBackupPart
+from skep.specs.domains import domain_fault, middleware_fault
 from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
@@ -78,7 +79,9 @@ class OptionsPart(Properties):
     load: str = ""
     verify: str = ""
     database: Database = ""
-    domains: tuple[str, ...] = ()
+    domains: tuple[Annotated[str, validated_by(domain_fault)], ...] = ()
+    port: Annotated[int, msgspec.Meta(ge=1, le=65535)] = 0
+    middlewares: tuple[Annotated[str, validated_by(middleware_fault)], ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -73,6 +73,9 @@ def ca_fault(pem: str) -> str:
 def shown_settings(options: ServiceOptions) -> dict[str, str]:
     """The settings that are given, for plans and histories."""
     shown = {
+        "Domain": ", ".join(options.domains),
+        "DomainPort": str(options.port or ""),
+        "Middlewares": ", ".join(options.middlewares),
         "URL": without_query(options.url),
         "ConnectTo": options.connect_to,
         "Ca": options.ca and f"sha256:{hashlib.sha256(options.ca.encode()).hexdigest()[:12]}",

@@ -4,7 +4,7 @@ from typing import get_args
 
 from skep.model.json import JsonObject
 from skep.model.stack import LeftField, Overlap, ServiceOptions
-from skep.specs.compose import backups, dumps, scalars, schedules, urls
+from skep.specs.compose import backups, domains, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
 from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
@@ -27,6 +27,7 @@ ON_SERVICE = {
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
+            **domains.KEYS,
             **urls.KEYS,
             **dumps.KEYS,
         }
@@ -52,4 +53,5 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
     options = dumps.with_commands(options, service, mounted, namespace)
     options = dumps.with_database(options, service, body, namespace)
     options = schedules.with_schedule(options, service, namespace.report)
+    options = domains.with_domains(options, service, body, namespace.report)
     return urls.with_url(options, service, files, namespace.report)

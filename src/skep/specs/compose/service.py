@@ -5,7 +5,7 @@ import re
 from skep.model.images import normal
 from skep.model.json import Json, JsonObject, value_at
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
-from skep.specs.compose import deploy, schedules
+from skep.specs.compose import deploy, domains, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
@@ -82,7 +82,8 @@ def stack_service(
     # `restart: no` becomes a field for plain Engines only if the body has no restart policy.
     unconsumed = service if restart_policy is None else service.without("restart")
     extras = engine_only(unconsumed, gpus, report)
-    return StackService(name, body, depends_on, extras, service_options(service, body, namespace, files))
+    options = service_options(service, body, namespace, files)
+    return StackService(name, domains.with_router(body, options, namespace), depends_on, extras, options)
 
 
 def _container_spec(service: Section, namespace: Namespace) -> JsonObject:

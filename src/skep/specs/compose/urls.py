@@ -3,14 +3,13 @@
 from collections.abc import Callable
 from dataclasses import replace
 
+from skep.model.routers import ENABLE_LABEL
 from skep.model.stack import ServiceOptions
 from skep.specs.compose import scalars
 from skep.specs.compose.host import Files
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section, Shape, path, scalar
 from skep.specs.urls import STATUS_MAX, STATUS_MIN, address_fault, ca_fault, certificates_in, url_fault
-
-_ROUTED = "traefik.enable"
 
 
 def _checked_by(fault: Callable[[str], str]) -> Shape:
@@ -33,13 +32,15 @@ KEYS = {
 def with_url(options: ServiceOptions, service: Section, files: Files, report: Report) -> ServiceOptions:
     """Add the settings of the service's `x-skep`."""
     own = service.section(EXTENSION)
-    if "url" not in own.places:
+    has_domain = "domain" in own.places
+    if "url" not in own.places and not has_domain:
         for key in (key for key in KEYS if key in own):
-            report.warn(own.at(key), "ignored: the service has no url")
+            report.warn(own.at(key), "ignored: the service has no domain or url")
         return options
-    if options.schedule:
+    if options.schedule and not has_domain:
         report.error(own.at("url"), "needs a service that runs all the time, but this one has a schedule")
-    if _ROUTED in service.section("labels") and _ROUTED not in service.section("deploy", "labels"):
+    is_misplaced = ENABLE_LABEL in service.section("labels") and ENABLE_LABEL not in service.section("deploy", "labels")
+    if is_misplaced and not has_domain:
         report.warn(
             service.at("labels"), "Traefik's provider for Swarm reads only deploy.labels; move its labels there"
         )
@@ -53,7 +54,7 @@ def with_url(options: ServiceOptions, service: Section, files: Files, report: Re
 
 
 def _certificates(own: Section, files: Files, report: Report) -> str:
-    if own.get("url", "").startswith("http://"):
+    if own.get("url", "").startswith("http://") and "domain" not in own.places:
         report.warn(own.at("ca_file"), "ignored: the url does not start with https://")
         return ""
     if (text := files.text(own["ca_file"], own.at("ca_file"))) is None:

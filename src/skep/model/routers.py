@@ -1,0 +1,68 @@
+"""The parts that `x-skep.domain` adds to a service: Traefik's labels, and the order of its updates.
+
+They are part of the rendered format, and must not change.
+"""
+
+from skep.model.domains import PROXY_NETWORK, ROUTER_HEADER, router_mark, router_name
+from skep.model.json import JsonObject, list_at, value_at
+from skep.model.stack import ServiceOptions
+
+ENABLE_LABEL = "traefik.enable"
+
+NETWORK_LABELS = ("traefik.swarm.network", "traefik.docker.network")
+"""The labels that choose Traefik's network, in its present and its older spelling. It skips a service with both."""
+
+RETRY_ATTEMPTS = 20
+"""With `RETRY_INTERVAL`, this lost 1 of 3,350 requests when the host of one of two replicas died. 4 lost 12 %."""
+RETRY_INTERVAL = "100ms"
+
+
+def router_labels(service: str, options: ServiceOptions) -> dict[str, str]:
+    """The labels that route a service's domains to it. `service` is its full name.
+
+    Each domain has its own router, and so its own certificate: a name with a wrong DNS record blocks no other.
+    The header comes first, so that a refusal by the user's middlewares carries it too. The retry comes last, so that
+    those see each request once.
+    """
+    if not options.domains:
+        return {}
+    name = router_name(service)
+    labels = {
+        f"traefik.http.services.{name}.loadbalancer.server.port": str(options.port),
+        f"traefik.http.middlewares.{name}-mark.headers.customResponseHeaders.{ROUTER_HEADER}": router_mark(service),
+        f"traefik.http.middlewares.{name}-retry.retry.attempts": str(RETRY_ATTEMPTS),
+        f"traefik.http.middlewares.{name}-retry.retry.initialInterval": RETRY_INTERVAL,
+    }
+    middlewares = ",".join((f"{name}-mark", *options.middlewares, f"{name}-retry"))
+    for number, domain in enumerate(options.domains, start=1):
+        router = name if number == 1 else f"{name}-{number}"
+        labels[f"traefik.http.routers.{router}.rule"] = f"Host(`{domain}`)"
+        labels[f"traefik.http.routers.{router}.service"] = name
+        labels[f"traefik.http.routers.{router}.middlewares"] = middlewares
+    return labels
+
+
+DEFAULT_LABELS = {ENABLE_LABEL: "true", NETWORK_LABELS[0]: PROXY_NETWORK}
+"""The labels that a service with a domain gets, unless the file sets them."""
+
+
+def has_health_check(body: JsonObject) -> bool:
+    """Whether a service spec has a health check of its own. The image may have another."""
+    test = list_at(body, "TaskTemplate", "ContainerSpec", "Healthcheck", "Test")
+    return bool(test) and test[0] != "NONE"
+
+
+def start_first_obstacle(body: JsonObject) -> str:
+    """The part of a service spec that forbids a new container beside the old one, such as a volume, or ""."""
+    task = value_at(body, "TaskTemplate")
+    mounts = list_at(task, "ContainerSpec", "Mounts")
+    if any(value_at(mount, "Type") != "tmpfs" and not value_at(mount, "ReadOnly") for mount in mounts):
+        return "a writable volume"
+    ports = list_at(body, "EndpointSpec", "Ports")
+    if any(str(value_at(port, "PublishMode")).lower() == "host" and value_at(port, "PublishedPort") for port in ports):
+        return "a port in host mode"
+    if value_at(task, "Placement", "MaxReplicas"):
+        return "max_replicas_per_node"
+    if value_at(task, "Resources", "Reservations", "GenericResources"):
+        return "a reserved device"
+    return ""

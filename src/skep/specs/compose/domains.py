@@ -1,0 +1,143 @@
+"""Reads `domain`, `port` and `middlewares` in the `x-skep` of a service, and turns them into Docker's own keys."""
+
+from dataclasses import replace
+
+from skep.model.domains import PROXY_NETWORK
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.routers import (
+    DEFAULT_LABELS,
+    ENABLE_LABEL,
+    NETWORK_LABELS,
+    has_health_check,
+    router_labels,
+    start_first_obstacle,
+)
+from skep.model.stack import ServiceOptions
+from skep.specs.compose import deploy, scalars
+from skep.specs.compose.bodies import Namespace
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.shapes import EXTENSION, Context, Section, list_of, scalar, text
+from skep.specs.compose.yaml_tree import Node
+from skep.specs.domains import domain_name, middleware_fault
+
+PORT_MAX = 65535
+
+_OWN_ROUTING = ("traefik.http.routers.", "traefik.http.services.")
+_TRUE = ("true", "t", "1")
+"""The values that Traefik reads as true, in lower case."""
+_LONE_NETWORKS = ("host", "none", "bridge")
+"""The networks that a service cannot have beside an overlay network."""
+
+_NAMES = list_of(lambda node, place, context: domain_name(text(node, place, context)), or_single=True)
+
+
+def _domains(node: Node, place: Place, context: Context) -> tuple[str, ...]:
+    """The names, each once. They are no list, so that a later file replaces them instead of adding to them."""
+    if node.value == []:
+        raise ValueError("must have at least one name")
+    return tuple(dict.fromkeys(_NAMES(node, place, context)))
+
+
+def _middleware(node: Node, place: Place, context: Context) -> str:
+    name = text(node, place, context)
+    if message := middleware_fault(name):
+        raise ValueError(message)
+    return name
+
+
+KEYS = {
+    "domain": _domains,
+    "port": scalar(lambda written: scalars.integer(written, 1, PORT_MAX)),
+    "middlewares": list_of(_middleware, or_single=True),
+}
+
+
+def with_domains(options: ServiceOptions, service: Section, body: JsonObject, report: Report) -> ServiceOptions:
+    """Add the settings of the service's `x-skep`. `body` is its service spec, without the router."""
+    own = service.section(EXTENSION)
+    if "domain" not in own.places:
+        for key in (key for key in KEYS if key in own.places):
+            report.error(own.at(key), "has no effect without a domain; add x-skep.domain, or remove this key")
+        return options
+    place = own.at("domain")
+    if "port" not in own.places:
+        report.error(place, "needs `port` beside it: the port on which the container listens for HTTP")
+    if options.schedule:
+        report.error(place, "needs a service that runs all the time, but this one has a schedule")
+    elif service.section("deploy").get("mode", "").endswith("-job"):
+        report.error(place, "needs a service that runs all the time, but this one is a job")
+    if service.get("network_mode"):
+        report.error(place, f"needs the network {PROXY_NETWORK}, so it can't be used together with network_mode")
+    elif lone := [target for target in _targets(body) if target in _LONE_NETWORKS]:
+        report.error(place, f"needs the network {PROXY_NETWORK}, so it can't be used with the network {lone[0]}")
+    _check_labels(service, report)
+    return replace(
+        options,
+        domains=own.get("domain", ()),
+        port=own.get("port", 0),
+        middlewares=tuple(dict.fromkeys(own.get("middlewares", ()))),
+    )
+
+
+def _targets(body: JsonObject) -> list[Json]:
+    return [value_at(network, "Target") for network in list_at(body, "TaskTemplate", "Networks")]
+
+
+def _check_labels(service: Section, report: Report) -> None:
+    """Report the user's labels that would compete with the generated router, or turn it off."""
+    labels = service.section("deploy", "labels")
+    if routing := [label for label in labels if label.lower().startswith(_OWN_ROUTING)]:
+        report.error(
+            labels.at(routing[0]),
+            "can't be used together with x-skep.domain, whose router could outrank this one and skip its middlewares. "
+            "Remove the labels of routers and services, and list middlewares in x-skep.middlewares; "
+            "or keep the labels, and use x-skep.url instead of domain",
+        )
+    for label, value in labels.items():
+        if label.lower() == ENABLE_LABEL and value.lower() not in _TRUE:
+            report.error(labels.at(label), "hides the service from Traefik, but x-skep.domain needs it; remove one")
+    if any(label.lower().startswith("traefik.http.") for label in service.section("labels")):
+        report.warn(service.at("labels"), "Traefik's provider for Swarm reads only deploy.labels, so it ignores these")
+
+
+def with_router(body: JsonObject, options: ServiceOptions, namespace: Namespace) -> JsonObject:
+    """The service spec with the labels, the network and the update order that its domains imply."""
+    if not options.domains:
+        return body
+    labels = object_at(body, "Labels")
+    written = {label.lower() for label in labels}
+    if not written.isdisjoint(NETWORK_LABELS):
+        written.update(NETWORK_LABELS)
+    defaults = {label: value for label, value in DEFAULT_LABELS.items() if label not in written}
+    return {
+        **body,
+        "Labels": {**labels, **defaults, **router_labels(str(body["Name"]), options)},
+        "TaskTemplate": {**object_at(body, "TaskTemplate"), "Networks": _with_proxy(body, namespace)},
+        **_start_first(body),
+    }
+
+
+def _with_proxy(body: JsonObject, namespace: Namespace) -> list[Json]:
+    """The attachments with the proxy's network. All stacks share that, so the service gets no short name there."""
+    networks = list(list_at(body, "TaskTemplate", "Networks"))
+    if PROXY_NETWORK in _targets(body):
+        return networks
+    for key, definition in namespace.project.section("networks").items():
+        if namespace.name(key, definition) == PROXY_NETWORK:
+            namespace.use("networks", key, definition.place)
+    networks.append({"Target": PROXY_NETWORK})
+    return sorted(networks, key=lambda network: str(value_at(network, "Target")))
+
+
+def _start_first(body: JsonObject) -> dict[str, Json]:
+    """The settings of updates and rollbacks that change, so that the old container serves until the new is healthy."""
+    if not has_health_check(body) or start_first_obstacle(body):
+        return {}
+    if value_at(body, "UpdateConfig", "Order") == "stop-first":
+        return {}
+    unset = object_at(deploy.update_config(Section(Place())))
+    return {
+        field: {**unset, **object_at(body, field), "Order": "start-first"}
+        for field in ("UpdateConfig", "RollbackConfig")
+        if not value_at(body, field, "Order")
+    }

@@ -1,0 +1,73 @@
+"""Checks the names in `x-skep.domain` and `x-skep.middlewares`. A fault never quotes the value."""
+
+import ipaddress
+import re
+import unicodedata
+
+DOMAIN_MAX = 253
+"""The longest name in DNS, in characters."""
+
+_EXAMPLE = "such as shop.example.org"
+_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
+_MIDDLEWARE = re.compile(r"[\w.-]+(?:@[\w-]+)?", re.ASCII)
+
+
+def domain_name(written: str) -> str:
+    """A domain as browsers send it: in lower-case ASCII, and without a final dot. Raises ValueError."""
+    if not written:
+        raise ValueError(f"must be a name {_EXAMPLE}, but is empty")
+    if _is_address(written):
+        raise ValueError(f"must be a name {_EXAMPLE}, not an IP address")
+    if re.search(r"[/:@?#]", written):
+        raise ValueError(f"must be only a name {_EXAMPLE}, without https://, a port or a path")
+    if "*" in written:
+        raise ValueError("must not be a wildcard, whose certificate needs a DNS challenge; list each name")
+    if re.search(r"\S[,\s]+\S", written):
+        raise ValueError("must be one name; write several as a list, such as [example.org, www.example.org]")
+    name = _in_ascii(written.lower()).removesuffix(".")
+    labels = name.split(".")
+    if len(name) > DOMAIN_MAX or not all(map(_LABEL.fullmatch, labels)) or labels[-1].isdigit():
+        raise ValueError(f"must be a name {_EXAMPLE}: parts of 1 to 63 letters, digits and inner hyphens, with dots")
+    if len(labels) == 1:
+        raise ValueError(f"must be a full name with a dot, {_EXAMPLE}")
+    return name
+
+
+def _is_address(written: str) -> bool:
+    try:
+        ipaddress.ip_address(written.strip("[]"))
+    except ValueError:
+        return False
+    return True
+
+
+def _in_ascii(name: str) -> str:
+    """An international name in its `xn--` form.
+
+    Python follows IDNA 2003, which turns `ß` into `ss` while browsers keep it. So any name that it alters is refused.
+    """
+    if name.isascii():
+        return name
+    try:
+        encoded = name.encode("idna")
+        if encoded.decode("idna") == unicodedata.normalize("NFC", name):
+            return encoded.decode()
+    except UnicodeError:
+        pass
+    raise ValueError("has characters that programs encode differently; write the name in its ASCII form, with xn--")
+
+
+def domain_fault(domain: str) -> str:
+    """The reason why this is not a result of `domain_name`, or ""."""
+    try:
+        name = domain_name(domain)
+    except ValueError as error:
+        return str(error)
+    return "" if name == domain else "must be in lower-case ASCII, without a final dot"
+
+
+def middleware_fault(name: str) -> str:
+    """The reason why this is not the name of a Traefik middleware, or ""."""
+    return (
+        "" if _MIDDLEWARE.fullmatch(name) else "must be the name of one Traefik middleware, such as auth or auth@file"
+    )
