@@ -92,7 +92,8 @@ class DomainView:
 
     `detail` describes the last reply. If that was no answer, `cause` names the known events that explain it, and
     `advice` says what to do. `proxies` is empty for a service that has only a `url`.
-    `throughDns` is the state of the probe that follows DNS. It is unknown until that has succeeded once.
+    `throughDns` is the state of the probe that follows DNS. It is unknown until that has succeeded once, and `advice`
+    then says where to point the name. `hasAnswered`: the name has answered at some time, also under an earlier leader.
     """
 
     name: str
@@ -102,6 +103,7 @@ class DomainView:
     advice: str = ""
     proxies: tuple[ProxyView, ...] = ()
     through_dns: UrlState = UrlState.UNKNOWN
+    has_answered: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -214,6 +214,7 @@ export interface DomainView {
   advice: string;
   proxies: Array<ProxyView>;
   throughDns: UrlState;
+  hasAnswered: boolean;
 }
 
 export interface DrainBody {
