@@ -1,26 +1,30 @@
-"""Probes the URLs of services: regularly, and on demand for clients that wait and for rounds of maintenance.
+"""Probes the domains and URLs of services: regularly, and on demand for clients that wait and for rounds.
 
-A probe is one request to the URL that a stack's service declares. `planner/urls/` decides what the replies mean.
+A probe asks for each domain of a service through DNS, and through each proxy by its node's address.
+`planner/urls/` decides what the replies mean.
 """
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.proxies import Proxies
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.urls import UrlCheck, UrlRecord, UrlState, UrlView
+from skep.model.urls import DomainView, UrlFault, UrlRecord, UrlReply, UrlState, UrlView
 from skep.planner.urls.disruptions import Disruptions, disruptions, may_need, outage_of
-from skep.planner.urls.reports import url_problems, url_view
-from skep.planner.urls.watch import Probe, Watch, after, labels_digest, stopped
+from skep.planner.urls.proxies import Proxy
+from skep.planner.urls.reports import Watched, url_problems, url_view
+from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
+from skep.planner.urls.watch import INTERVAL_S, RELEASE_S, RETRY_S, Probe, Watch, after, labels_digest, stopped
 from skep.ports import Clock, UrlProbes
 from skep.store.documents import URLS_PATH, SpecDocument, spec_of
 from skep.system.logs import log
@@ -31,28 +35,33 @@ URLS = "the probes of URLs"
 SPACING_S = 1.0
 """The shortest time between two probes of a service, however many clients wait for it."""
 
+TARGETS_PER_S = 8
+"""With many targets, the spacing grows to keep this rate, up to RETRY_S."""
+
 
 @dataclass(slots=True)
 class _Service:
-    """A service that has a URL, and the state of its probes.
+    """A service that has domains or a URL, and the state of its probes.
 
     `watch` is the result of the probes so far. `probed_s` is the monotonic start of the last finished one.
+    `dead_ends` has the start and the reply of each target's last request through DNS that only cost time.
     """
 
     document: SpecDocument
     spec: WorkloadSpec
-    check: UrlCheck
+    targets: tuple[Target, ...]
     watch: Watch = field(default_factory=Watch)
     probed_s: float = -math.inf
+    dead_ends: dict[Target, tuple[float, UrlReply]] = field(default_factory=dict)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
     def view(self) -> UrlView:
-        return url_view(self.spec, self.check, self.watch)
+        return url_view(self.spec, self.targets, self.watch)
 
 
 class Urls:
-    """Probes the URL of each service in a task of its own, and reports lasting failures as problems.
+    """Probes the domains of each service in a task of its own, and reports lasting failures as problems.
 
     No reconcile reads the results, so they cause no rollback or repair.
     """
@@ -60,6 +69,7 @@ class Urls:
     def __init__(
         self,
         probes: UrlProbes,
+        proxies: Proxies,
         store: LeaderStore,
         catalog: SpecCatalog,
         observations: Observations,
@@ -69,6 +79,7 @@ class Urls:
         pause: SitePause,
     ) -> None:
         self._probes = probes
+        self._proxies = proxies
         self._catalog = catalog
         self._observations = observations
         self._status = status
@@ -82,9 +93,13 @@ class Urls:
     # --- Requests
 
     def view(self, key: Key) -> UrlView | None:
-        """The last result. None unless the object has a URL."""
+        """The last result. None unless the object has a domain or a URL."""
         service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
         return service.view if service else None
+
+    def domains(self) -> list[DomainView]:
+        """The last results of all services' domains."""
+        return [domain for _, service in sorted(self._services.items()) for domain in service.view.domains]
 
     async def probe(self, names: Iterable[str]) -> tuple[UrlView, ...]:
         """The results of probes that start after this call. Workloads without a URL are left out."""
@@ -92,7 +107,7 @@ class Urls:
         if self._observations.is_ready():
             await asyncio.gather(*map(self._refresh, services))
             return tuple(service.view for service in services)
-        return tuple(url_view(service.spec, service.check, Watch()) for service in services)
+        return tuple(url_view(service.spec, service.targets, Watch()) for service in services)
 
     async def probe_cluster(self, cluster: str) -> tuple[UrlView, ...]:
         await self._observations.ready.wait()
@@ -111,17 +126,23 @@ class Urls:
         for name in sorted({*self._services, *self._records.known}):
             self._tasks.start(name, name)
 
+    def probe_soon(self, cluster: str) -> None:
+        """Probe the cluster's services that seem well, so that one alert can name all that an event has hit."""
+        for name, service in self._services.items() if self._observations.is_ready() else ():
+            if service.watch.failing_s == math.inf and self._cluster(name) == cluster:
+                self._tasks.wake(name)
+
     def _follow(self, key: Key, document: SpecDocument | None) -> None:
         """Track a changed spec: add, update or drop its service, and wake the service's task."""
         if key.kind is not Kind.WORKLOAD:
             return
         spec = _workload(document) if document and document.owner and not document.removed else None
-        if document and spec and spec.stack and spec.stack.options.url:
-            check = UrlCheck.of(spec.stack.options)
-            service = self._services.setdefault(key.name, _Service(document, spec, check))
+        targets = targets_of(key.name, spec.stack.options) if spec and spec.stack else ()
+        if document and spec and targets:
+            service = self._services.setdefault(key.name, _Service(document, spec, targets))
             service.document = document
             service.spec = spec
-            service.check = check
+            service.targets = targets
         elif key.name in self._services:
             del self._services[key.name]  # its task deletes the record
         else:
@@ -146,55 +167,108 @@ class Urls:
         async with service.lock:
             if service.probed_s > asked_s:
                 return
-            await self._clock.sleep(max(0.0, service.probed_s + SPACING_S - self._clock.monotonic_s()))
+            count = sum(len(other.targets) for other in self._services.values())
+            spacing_s = min(RETRY_S, max(SPACING_S, count / TARGETS_PER_S))
+            await self._clock.sleep(max(0.0, service.probed_s + spacing_s - self._clock.monotonic_s()))
             began_s = self._clock.monotonic_s()
             self._note(service, await self._observe(service))
             service.probed_s = began_s
 
     async def _observe(self, service: _Service) -> Watch:
-        """Probe the URL, and return the service's next state. A paused site and a stopped service are not probed.
+        """Probe the targets, and return the service's next state. A paused site and a stopped service are not probed.
 
         The rollout is read before the probe, and the disruptions after it, when their effect has been seen.
         """
         if self._pause.is_on:
             return Watch(state=UrlState.PAUSED)
         spec = service.spec
-        check = service.check
+        targets = service.targets
         (view,) = await self._status.views_of([service.document])
         if outage_of(spec, view) is UrlState.STOPPED:
             return stopped(service.watch)
         at_s = self._clock.monotonic_s()
         wall_s = self._clock.wall_s()
-        reply = await self._probes.probe(check)
-        found = await self._disruptions(spec, view.cluster)
-        is_maintained = view.cluster in self._observations.drains().maintained
-        probe = Probe(check, reply, at_s, wall_s, labels_digest(spec), view.converged, found, is_maintained)
+        results = await asyncio.gather(*(self._ask(service, target, view.cluster) for target in targets))
+        needed = await self._needed(spec)
+        probe = Probe(
+            results=tuple(results),
+            at_s=at_s,
+            wall_s=wall_s,
+            labels=labels_digest(spec),
+            is_rolled_out=view.converged,
+            disruptions=await self._disruptions(needed, view.cluster),
+            is_maintained=view.cluster in self._observations.drains().maintained,
+            is_releasing=any(self._is_releasing(document) for document, _ in needed),
+        )
         return after(service.watch, probe)
 
-    async def _disruptions(self, spec: WorkloadSpec, cluster: str) -> Disruptions:
-        """The known events that may explain a failure of this service, such as a stopped database or a node that is
-        down.
-        """
+    async def _ask(self, service: _Service, target: Target, cluster: str) -> Result:
+        """Send the requests of one target. A URL goes through the proxies only if its visitors' way may be at fault."""
+        name = service.spec.name
+        if not target.is_routed:
+            result = Result(target, await self._probes.probe(target.check))
+            if result.is_reached or not target.fits_proxies:
+                return result
+            return Result(target, result.outside, await self._ask_proxies(name, target, cluster))
+        now_s = self._clock.monotonic_s()
+        service.dead_ends = {one: end for one, end in service.dead_ends.items() if now_s - end[0] < INTERVAL_S}
+        if end := service.dead_ends.get(target):
+            return Result(target, end[1], await self._ask_proxies(name, target, cluster))
+        outside, inside = await asyncio.gather(
+            self._probes.probe(target.check), self._ask_proxies(name, target, cluster)
+        )
+        result = Result(target, outside, inside)
+        is_silent = outside.fault in (UrlFault.NAME, UrlFault.CONNECTION)
+        if is_silent and result.working and target.name not in service.watch.record.reached:
+            service.dead_ends[target] = now_s, outside  # a wait must not lose 10 s on it in each probe
+        return result
+
+    async def _ask_proxies(self, service: str, target: Target, cluster: str) -> tuple[ProxyReply, ...] | None:
+        async def ask(proxy: Proxy) -> ProxyReply:
+            reply = await self._probes.probe(target.through(proxy))
+            if reply.fault is not UrlFault.CERTIFICATE:
+                return ProxyReply(proxy, reply)
+            return ProxyReply(proxy, reply, await self._proxies.certificate_error(cluster, proxy, target.name))
+
+        proxies = await self._proxies.of(cluster, service)
+        return None if proxies is None else tuple(await asyncio.gather(*map(ask, proxies)))
+
+    async def _needed(self, spec: WorkloadSpec) -> list[tuple[SpecDocument, WorkloadSpec]]:
+        """The service itself, and the workloads that may be its proxy or database."""
         others = ((document, _workload(document)) for document in await self._catalog.list(Kind.WORKLOAD))
-        needed = {other.name: (document, other) for document, other in others if other and may_need(spec, other)}
-        views = await self._status.views_of([document for document, _ in needed.values()])
+        return [(document, other) for document, other in others if other and may_need(spec, other)]
+
+    async def _disruptions(self, needed: Sequence[tuple[SpecDocument, WorkloadSpec]], cluster: str) -> Disruptions:
+        """The known events that may explain a failure, such as a stopped database or a node that is down."""
+        specs = {spec.name: spec for _, spec in needed}
+        views = await self._status.views_of([document for document, _ in needed])
         problems = self._status.monitor.known_problems.values()
-        return disruptions(cluster, ((needed[view.name][1], view) for view in views), problems)
+        return disruptions(cluster, ((specs[view.name], view) for view in views), problems)
+
+    def _is_releasing(self, document: SpecDocument) -> bool:
+        """Whether the workload has just been changed, or its rollout or restart is under way."""
+        problem = self._status.monitor.known_problems.get(str(document.key))
+        is_recent = any(self._clock.wall_s() - revision.when_s < RELEASE_S for revision in document.history[:1])
+        return is_recent or bool(problem and problem.reason == "Updating")
 
     def _note(self, service: _Service, watch: Watch) -> None:
         """Keep the new state, and tell the views, the log and the overview about it."""
         before = service.view
+        has_begun_to_fail = watch.failing_s < service.watch.failing_s
         service.watch = watch
         if (view := service.view) != before:
             self._status.cache.changed(service.spec.key)
-        if view.state is not before.state:
-            log.info("url", service=view.service, state=view.state.value, detail=view.detail)
+        states = {domain.name: domain.state for domain in before.domains}
+        for domain in (domain for domain in view.domains if domain.state is not states.get(domain.name)):
+            log.info("url", service=view.service, domain=domain.name, state=domain.state.value, detail=domain.detail)
+        if has_begun_to_fail and watch.record.answered:
+            self.probe_soon(self._cluster(service.spec.name))
         self._publish()
 
     def _publish(self) -> None:
         services = sorted(self._services.items())
-        facts = ((name, self._cluster(name), service.check, service.watch.record) for name, service in services)
-        self._status.monitor.set_problems(URLS, [*url_problems(facts)])
+        watched = [Watched(name, self._cluster(name), service.targets, service.watch) for name, service in services]
+        self._status.monitor.set_problems(URLS, [*url_problems(watched)])
 
     def _cluster(self, name: str) -> str:
         return self._observations.made_in(Key(Kind.WORKLOAD, name))

@@ -71,6 +71,7 @@ class ProblemView:
     `remedy` is that command as fields, if it is one of the actions of a Remedy.
     `services` are the IDs of the services whose state it explains. `nodes` are the IDs of the nodes where it occurs.
     `routine`: it is ordinary work or a user's own command, and needs nobody.
+    `domains` are the names that do not answer, if that is the problem.
     """
 
     id: str
@@ -93,6 +94,7 @@ class ProblemView:
     nodes: tuple[str, ...] = ()
     remedy: Remedy | None = None
     routine: bool = False
+    domains: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,10 @@ PROBE_S = 10.0
 """The time for one probe, with its redirects."""
 
 ANSWER_S = 120.0
-"""A URL may fail this long before it fails a wait or is a problem. That leaves time for a first certificate."""
+"""A new or just released URL may fail this long before it fails a wait or is a problem.
+
+That leaves time for a first certificate.
+"""
 
 
 def without_query(url: str) -> str:
@@ -24,19 +27,26 @@ class UrlCheck:
     connect_to: HOST or HOST:PORT to connect to. The request and the certificate keep the URL's host.
     ca: certificates in PEM form, which are trusted instead of the system's.
     expect_status: the only status that counts as an answer, or 0 for any from 200 to 299.
+    mark: the value that `ROUTER_HEADER` must have, if any. With a mark, any status below 500 counts by default.
     """
 
     url: str = field(repr=False)
     connect_to: str = ""
     ca: str = field(default="", repr=False)
     expect_status: int = 0
+    mark: str = ""
 
     @classmethod
     def of(cls, options: ServiceOptions) -> "UrlCheck":
         return cls(options.url, options.connect_to, options.ca, options.expect_status)
 
     def accepts(self, status: int) -> bool:
-        return status == self.expect_status if self.expect_status else 200 <= status < 300
+        if self.expect_status:
+            return status == self.expect_status
+        return 200 <= status < (500 if self.mark else 300)
+
+    def is_answer(self, reply: "UrlReply") -> bool:
+        return self.accepts(reply.status) and (reply.is_marked or not self.mark)
 
 
 class UrlFault(StrEnum):
@@ -53,12 +63,14 @@ class UrlReply:
     """The result of a probe: an HTTP `status`, or else a `fault`.
 
     `valid_s` has the wall times between which the certificate is valid.
+    `is_marked`: the response has the check's mark, so it has passed the service's own router.
     """
 
     detail: str
     status: int = 0
     fault: UrlFault | None = None
     valid_s: tuple[float, float] | None = None
+    is_marked: bool = False
 
 
 class UrlState(StrEnum):
@@ -113,7 +125,8 @@ class UrlView:
     `advice` says what to check if that reply was no answer. `confirmed`: the URL has answered after a proxy had the
     time to read the service's present labels, and is no problem now.
     `domains` has each of the service's domains, or else the host of its URL. For a service with `domain`, `url` is the
-    first one's, and `state` covers all of them as seen through the proxies, whatever DNS says.
+    first one's, and `state` covers all of them as seen through the proxies, whatever DNS says. One proxy that
+    answers is enough.
     """
 
     service: str
@@ -126,13 +139,26 @@ class UrlView:
 
 
 @dataclass(frozen=True, slots=True)
+class ProxyFailure:
+    """The lasting failure of `domain` through the proxy on one node, while it answers through another."""
+
+    node_id: str
+    node: str
+    domain: str
+    detail: str
+    advice: str
+
+
+@dataclass(frozen=True, slots=True)
 class UrlRecord:
     """The stored state of a service's URL, for the next leader. It changes rarely. Times are wall times, or 0.
 
     labels: a digest of the service's labels with which the URL was last confirmed.
     harmless: the IDs of the present disruptions during which it has answered.
     failure: the reply that is reported as a problem. The failures began at `failed_s`.
-    expiring_s: the end of the certificate, if that is near.
+    expiring_s: the end of a certificate, if that is near. `expiring` is the domain that has it.
+    down, advice: the domains that the problem is about, and its advice.
+    answered: the domains that have answered at some time. `reached` has those that have done so through DNS.
     """
 
     labels: str = ""
@@ -140,3 +166,9 @@ class UrlRecord:
     failure: UrlReply | None = None
     failed_s: float = 0.0
     expiring_s: float = 0.0
+    expiring: str = ""
+    down: tuple[str, ...] = ()
+    advice: str = ""
+    answered: tuple[str, ...] = ()
+    reached: tuple[str, ...] = ()
+    proxy_failures: tuple[ProxyFailure, ...] = ()

@@ -1,9 +1,11 @@
 """Asks for a service's URL as a new visitor would: on a new connection, and with a check of the certificate."""
 
 import asyncio
+import re
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote, urljoin, urlsplit
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
@@ -11,6 +13,7 @@ from aiohttp.connector import Connection
 from yarl import URL
 
 from skep import __version__
+from skep.model.domains import ROUTER_HEADER
 from skep.model.errors import shortened
 from skep.model.urls import PROBE_S, UrlCheck, UrlFault, UrlReply
 from skep.system.http_client import connection_cause, system_tls_context, trusting
@@ -19,6 +22,11 @@ REDIRECTS_MAX = 5
 
 ORIGIN_MAX = 300
 """Characters of a redirect's target in a message. No real host name is longer."""
+
+HEADER_BYTES_MAX = 256 * 1024
+"""The size limit of one header. Chromium allows this much for all of them, and the library only 8,190 bytes."""
+
+HEADERS_MAX = 1000
 
 _LOOKUPS = ThreadPoolExecutor(8, "url-lookup")
 """A silent name server blocks these threads, and so leaves those of the event loop to the rest of the server."""
@@ -51,6 +59,9 @@ def _session(check: UrlCheck) -> aiohttp.ClientSession:
         cookie_jar=aiohttp.CookieJar(unsafe=True),  # also keeps the cookies of an IP address, for a redirect
         response_class=_Response,
         auto_decompress=False,
+        max_line_size=HEADER_BYTES_MAX,
+        max_field_size=HEADER_BYTES_MAX,
+        max_headers=HEADERS_MAX,
     )
 
 
@@ -58,21 +69,33 @@ async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
     """Request the URL, and follow redirects within its origin.
 
     A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service.
+    With a mark, the first response counts.
     """
-    url = URL(check.url)
+    url = _as_written(check.url)
     remark = f", after {REDIRECTS_MAX} redirects"
     for _ in range(REDIRECTS_MAX + 1):
         response = await _get(session, url, check.connect_to)
         location = response.headers.get("Location")
-        if check.accepts(response.status) or not (location and 300 <= response.status < 400):
+        if check.mark or check.accepts(response.status) or not (location and 300 <= response.status < 400):
             remark = ""
             break
-        target = url.join(URL(location))
+        target = _as_written(urljoin(str(url), location))
         if (target.scheme, target.raw_host, target.port) != (url.scheme, url.raw_host, url.port):
             remark = f", a redirect to {shortened(ascii(str(target.origin()))[1:-1], ORIGIN_MAX)}"
             break
-        url = target.with_user(None)
-    return UrlReply(f"HTTP {response.status}{remark}", response.status, valid_s=response.valid_s)
+        url = target
+    is_marked = bool(check.mark) and check.mark in response.headers.getall(ROUTER_HEADER, ())
+    if check.mark and not is_marked and check.accepts(response.status):
+        remark = ", but not from the service's router"
+    return UrlReply(f"HTTP {response.status}{remark}", response.status, valid_s=response.valid_s, is_marked=is_marked)
+
+
+def _as_written(url: str) -> URL:
+    """The URL without a login or fragment. Its escapes stay as they are, whereas the library would turn %2F into /."""
+    parts = urlsplit(url)
+    target = f"{parts.path or '/'}?{parts.query}" if parts.query else parts.path or "/"
+    escaped = re.sub(r'[^!-~]|["<>]', lambda found: quote(found[0], errors="surrogateescape"), target)
+    return URL(f"{URL(url).origin()}{escaped}", encoded=True)
 
 
 async def _get(session: aiohttp.ClientSession, url: URL, connect_to: str) -> "_Response":

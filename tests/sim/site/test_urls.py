@@ -36,7 +36,7 @@ def test_each_problem_is_told_once_through_backups_and_restarts() -> None:
     installed(body)
 
 
-def test_a_stop_or_a_lost_host_is_no_problem_of_the_url() -> None:
+def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url() -> None:
     async def body(site: Installation) -> None:
         for key in (Key.parse("stack/shop"), DB):
             await site.core.lifecycle.carry_out("stop", key, (), ANN)
@@ -46,8 +46,9 @@ def test_a_stop_or_a_lost_host_is_no_problem_of_the_url() -> None:
             await site.clock.sleep(60)
         site.site.switch(site.db_host, on=False)
         await site.clock.sleep(900)
-        reasons = {alert.reason for alert in site.alerts()}
-        assert (await state(site), "HostDown" in reasons, "UrlFailing" in reasons) == ("failing", True, False)
+        causes = {alert.reason: alert.cause for alert in site.alerts()}
+        assert (await state(site), "HostDown" in causes) == ("failing", True)
+        assert causes["UrlFailing"].startswith(f"{URL} does not answer (node {site.db_host}: host is down")
 
     installed(body)
 
@@ -74,7 +75,8 @@ def test_a_round_stops_for_a_lost_url_under_a_new_leader(force: bool) -> None:
         round = await site.result()
         assert (round.error, site.out()) == (f"{URL} (HTTP 502) no longer answers, for 5m", set())
         await site.clock.sleep(300)
-        assert ([alert.reason for alert in site.alerts()], site.reboots()[C]) == (["MaintenanceStopped"], 0)
+        reasons = [alert.reason for alert in site.alerts()]
+        assert (reasons, site.reboots()[C]) == (["MaintenanceStopped", "UrlFailing"], 0)
         site.status = 502 if force else 200
         round = await site.resume(force=force)
         assert (round.state, any("URLs have not" in text for text in round.warnings)) == ("succeeded", force)

@@ -2,6 +2,7 @@
 
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.proxies import Proxies
 from skep.controller.urls import URLS, Urls
 
 
@@ -10,13 +11,24 @@ class UrlFeature(Feature):
 
     def __init__(self, core: Core) -> None:
         probes = core.world.url_probes
-        status = core.status
+        proxies = Proxies(core.world.clusters, core.clock)
+        clock = core.clock
+        self._wakeups = core.world.wakeups
         self.urls = Urls(
-            probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock, core.pause
+            probes,
+            proxies,
+            core.store,
+            core.catalog,
+            core.observations,
+            core.status,
+            core.supervisor,
+            clock,
+            core.pause,
         )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.urls.begin()
 
     def start(self, supervisor: Supervisor) -> None:
+        self._wakeups.listeners.append(self.urls.probe_soon)
         supervisor.start(URLS, self.urls.run)

@@ -1,10 +1,12 @@
-"""Decides about the URLs at which services must answer. `controller/urls.py` sends the requests.
+"""Decides about the domains and URLs at which services must answer. `controller/urls.py` sends the requests.
 
-probe: one request to a service's URL.
+target: a domain of a service, or the host of its URL, with the request that tests it.
+proxy: a task that publishes the port of HTTPS on one node (`proxies.py`).
+probe: the requests to all targets of a service, through DNS and through each proxy.
 disruption: a known event that may explain a failure, such as a stopped database or a node that is down.
-confirmed: the URL has answered after the proxy had time to read the service's present labels.
+confirmed: the targets have answered after the proxies had time to read the service's present labels.
 
-Read `watch.py` first. It follows a URL from probe to probe. A failure becomes a problem only once it has lasted
-without a disruption that explains it, so one cause sends one alert. `disruptions.py` finds the disruptions,
-and `reports.py` words the state and the problems.
+Read `targets.py` first, and then `watch.py`, which follows a service from probe to probe. A failure that lasts is a
+problem, unless a user, a backup or a round has planned it. `disruptions.py` finds the disruptions. `advice.py` and
+`reports.py` word the states and the problems.
 """

@@ -5,6 +5,7 @@ which the URL goes on answering.
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
 from skep.model.overview import ProblemView
 from skep.model.spec import WorkloadSpec
@@ -12,8 +13,34 @@ from skep.model.urls import UrlState
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import halt_of
 
-Disruptions = Mapping[str, UrlState]
-"""The present disruptions by ID, each with the state of a URL that fails during it."""
+_NO_FAILURES = frozenset(
+    {"NodeDraining", "NodeDrained", "NodePaused", "NodeMaintained", "HostRebooting", "NodeRecovering"}
+)
+"""The reasons of a node's problem that a user or a round has caused, or that are over."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disruption:
+    """A known event. `text` describes it, and `state` is that of a URL that fails during it.
+
+    is_of_hosts: it concerns hosts and not a service, so it can also explain a failure that only DNS leads to.
+    is_accident: a host has failed or a round has stopped, so no plan excuses a failure.
+    """
+
+    text: str
+    state: UrlState = UrlState.FAILING
+    is_of_hosts: bool = False
+    is_accident: bool = False
+
+
+Disruptions = Mapping[str, Disruption]
+"""The present disruptions by ID."""
+
+OUTAGE_WORDS = {
+    UrlState.STOPPED: "is stopped",
+    UrlState.HALTED: "is stopped for a backup, restore or move",
+    UrlState.FAILING: "has no ready replica",
+}
 
 
 def may_need(service: WorkloadSpec, other: WorkloadSpec) -> bool:
@@ -25,7 +52,7 @@ def may_need(service: WorkloadSpec, other: WorkloadSpec) -> bool:
         return True
     if service.stack and other.stack and service.stack.stack == other.stack.stack:
         return True
-    is_other_site = other.stack and other.stack.options.url
+    is_other_site = other.stack and (other.stack.options.url or other.stack.options.domains)
     return not is_other_site and not set(service.networks).isdisjoint(other.networks)
 
 
@@ -44,10 +71,21 @@ def disruptions(
     cluster: str, needed: Iterable[tuple[WorkloadSpec, KeyView]], problems: Iterable[ProblemView]
 ) -> Disruptions:
     """The outages of the needed workloads, of the cluster and of its nodes, and a round that has stopped."""
-    outages = ((view.key, outage_of(spec, view)) for spec, view in needed if view.cluster == cluster)
-    found = {f"{key}/{state}": state for key, state in outages if state}
-    for problem in problems:
-        is_outage = problem.kind in ("node", "cluster") and problem.id == f"{problem.kind}/{problem.subject}"
-        if problem.cluster == cluster and (is_outage or problem.reason == "MaintenanceStopped"):
-            found[f"{problem.id}/{problem.reason}"] = UrlState.FAILING
+    found: dict[str, Disruption] = {}
+    for problem in (problem for problem in problems if problem.cluster == cluster):
+        if disruption := _of_hosts(problem):
+            found[f"{problem.id}/{problem.reason}"] = disruption
+    for spec, view in needed:
+        if view.cluster == cluster and (state := outage_of(spec, view)):
+            found[f"{view.key}/{state}"] = Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state)
     return found
+
+
+def _of_hosts(problem: ProblemView) -> Disruption | None:
+    """The disruption that a problem of a node, a cluster or a round stands for."""
+    if problem.reason == "MaintenanceStopped":
+        return Disruption("a round of maintenance has stopped", is_of_hosts=True, is_accident=True)
+    if problem.kind not in ("node", "cluster") or problem.id != f"{problem.kind}/{problem.subject}":
+        return None
+    is_accident = problem.kind == "node" and problem.reason not in _NO_FAILURES
+    return Disruption(f"{problem.kind} {problem.name}: {problem.cause}", is_of_hosts=True, is_accident=is_accident)

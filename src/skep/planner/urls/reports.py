@@ -1,81 +1,186 @@
-"""Words the state and the problems of services' URLs."""
+"""Words the states and the problems of services' domains and URLs."""
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
-from http import HTTPStatus
-from urllib.parse import urlsplit
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from skep.model.durations import time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import WorkloadSpec
-from skep.model.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState, UrlView, without_query
-from skep.planner.urls.watch import Watch, labels_digest
+from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlReply, UrlState, UrlView, without_query
+from skep.planner.explain.object_problems import listing
+from skep.planner.urls.advice import proxy_advice, serving_advice, url_advice, way_advice
+from skep.planner.urls.disruptions import OUTAGE_WORDS
+from skep.planner.urls.targets import Result, Target
+from skep.planner.urls.watch import Watch, failure_of, labels_digest
 
-_LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
-_PORT = "The proxy may not reach the service. Check the port in its labels, and that both share a network."
-_ADVICE: dict[UrlFault | int, str] = {
-    UrlFault.NAME: "Check the name's DNS record, or set x-skep.connect_to.",
-    UrlFault.CONNECTION: (
-        "Check DNS, the firewall, and that the proxy runs and shares a network with the service. If the servers "
-        "cannot reach their own public address, set x-skep.connect_to."
-    ),
-    UrlFault.CERTIFICATE: (
-        "Check DNS, and see the proxy's logs. Once the cause is mended, restart the proxy so that it asks for the "
-        "certificate again, as with `skep stack restart proxy`. For a private CA, set x-skep.ca_file."
-    ),
-    HTTPStatus.UNAUTHORIZED: _LOGIN,
-    HTTPStatus.FORBIDDEN: _LOGIN,
-    HTTPStatus.NOT_FOUND: "Check the URL's path, and the host name in the service's deploy.labels.",
-    HTTPStatus.BAD_GATEWAY: _PORT,
-    HTTPStatus.GATEWAY_TIMEOUT: _PORT,
-    **dict.fromkeys(range(300, 400), "Use the URL at which the redirects end, or set x-skep.expect_status."),
-}
+CAUSES_MAX = 3
+"""The most causes that are named for one domain. The others are counted."""
 
 
-def _advice(check: UrlCheck, reply: UrlReply) -> str:
-    if check.expect_status and 0 < reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:
-        return f"x-skep.expect_status asks for HTTP {check.expect_status}. Check it, the path and the service's labels."
-    return _ADVICE.get(reply.fault or reply.status, "See the logs of the service and of its proxy.")
+# --- Views
 
 
-def url_view(spec: WorkloadSpec, check: UrlCheck, watch: Watch) -> UrlView:
-    """The state of a service's URL for users. A reply says nothing about other settings than its own."""
-    view = UrlView(spec.name, without_query(check.url))
-    last = watch.last
-    if last is None:
-        return replace(view, state=watch.state)
-    if last.check != check:
-        return view
+def url_view(spec: WorkloadSpec, targets: tuple[Target, ...], watch: Watch) -> UrlView:
+    """The state of a service's domains for users. A reply says nothing about other settings than its own."""
+    view = UrlView(spec.name, without_query(targets[0].check.url))
+    results = watch.last.results if watch.last else ()
+    if tuple(result.target for result in results) != targets:
+        state = UrlState.UNKNOWN if results else watch.state
+        domains = tuple(_unprobed(spec.name, target, state, watch) for target in targets)
+        return replace(view, state=state, domains=domains)
+    worst = min(results, key=lambda result: (result.is_served, not result.lagging))
+    detail = _detail(worst)
+    is_problem = watch.record.failure and watch.state is not UrlState.ANSWERING
     return replace(
         view,
         state=watch.state,
-        detail=last.reply.detail,
-        advice="" if watch.state is UrlState.ANSWERING else _advice(check, last.reply),
-        confirmed=watch.record.labels == labels_digest(spec) and not watch.record.failure,
+        detail=detail if worst is results[0] else f"{worst.target.name}: {detail}",
+        advice=_lagging_advice(worst) if worst.is_served else serving_advice(worst),
+        confirmed=watch.record.labels == labels_digest(spec) and not is_problem,
+        domains=tuple(_domain_view(result, watch) for result in results),
     )
 
 
-def url_problems(services: Iterable[tuple[str, str, UrlCheck, UrlRecord]]) -> Iterator[ProblemView]:
-    """The problems of failing URLs and expiring certificates. A shared certificate is reported once.
+def _unprobed(service: str, target: Target, state: UrlState, watch: Watch) -> DomainView:
+    """The view of a target without a result. A problem that an earlier leader has stored still holds."""
+    record = watch.record
+    view = DomainView(target.name, state, has_answered=target.name in record.answered)
+    if state is UrlState.STOPPED:
+        return replace(view, cause=f"{service} {OUTAGE_WORDS[state]}")
+    if record.failure and target.name in record.down:
+        return replace(view, state=UrlState.FAILING, detail=record.failure.detail, advice=record.advice)
+    return view
 
-    `services` has the name, cluster, settings and record of each service.
-    """
-    certificates: set[tuple[str | None, float]] = set()
-    for name, cluster, check, record in services:
-        if reply := record.failure:
-            problem = _problem(name, cluster, "UrlFailing", f"{without_query(check.url)} does not answer")
-            yield replace(problem, error=reply.detail, since_s=record.failed_s, advice=_advice(check, reply))
-        host = urlsplit(check.url).hostname
+
+def _domain_view(result: Result, watch: Watch) -> DomainView:
+    target = result.target
+    through_dns = UrlState.UNKNOWN
+    if target.name in watch.record.reached:
+        through_dns = UrlState.ANSWERING if result.is_reached else UrlState.FAILING
+    proxies = (
+        ProxyView(one.proxy.node, one.proxy.address, target.check.is_answer(one.reply), one.reply.detail)
+        for one in result.inside or ()
+    )
+    view = DomainView(
+        target.name,
+        watch.state_of(result),
+        result.reply.detail,
+        proxies=tuple(proxies) if target.is_routed else (),
+        through_dns=through_dns,
+        has_answered=target.name in watch.record.answered,
+    )
+    if watch.is_down(result):
+        reply, advice = failure_of(result)
+        is_planned = view.state is not UrlState.FAILING or (watch.is_planned and not watch.record.failure)
+        return replace(view, detail=reply.detail, cause=_cause(result, watch), advice="" if is_planned else advice)
+    if not result.is_served:
+        return replace(view, advice=serving_advice(result))
+    dns_advice = "" if result.is_reached else way_advice(result, is_new=True)
+    return replace(view, advice=_lagging_advice(result) or dns_advice)
+
+
+def _detail(result: Result) -> str:
+    if lagging := result.lagging:
+        nodes = listing([one.proxy.node for one in lagging])
+        return f"{result.reply.detail}, but through {nodes}: {lagging[0].reply.detail}"
+    return result.reply.detail
+
+
+def _lagging_advice(result: Result) -> str:
+    return proxy_advice(result.target.check, result.lagging[0]) if result.lagging else ""
+
+
+def _cause(result: Result, watch: Watch) -> str:
+    """The known events that may explain why the target is down, or ""."""
+    texts = [disruption.text for disruption in watch.causes(result)]
+    if not texts and watch.last and watch.last.is_maintained:
+        return "a round of maintenance is under way"
+    more = len(texts) - CAUSES_MAX
+    return "; ".join(texts[:CAUSES_MAX]) + (f"; and {more} more" if more > 0 else "")
+
+
+# --- Problems
+
+
+@dataclass(frozen=True, slots=True)
+class Watched:
+    """A service in its cluster, with its targets and the knowledge about them."""
+
+    name: str
+    cluster: str
+    targets: tuple[Target, ...]
+    watch: Watch
+
+
+def url_problems(services: Sequence[Watched]) -> Iterator[ProblemView]:
+    """The problems of dead domains, expiring certificates and failing proxies. A shared one is reported once."""
+    certificates: set[tuple[str, float]] = set()
+    proxies: dict[tuple[str, str], list[ProxyFailure]] = {}
+    for service in services:
+        record = service.watch.record
+        if record.failure:
+            yield _failing(service, record.failure)
+        host = record.expiring or service.targets[0].name
         if record.expiring_s and (host, record.expiring_s) not in certificates:
             certificates.add((host, record.expiring_s))
             cause = f"the certificate of {host} is valid only until {time_text(record.expiring_s)}"
             advice = "Renew it. If a proxy should have done so, its logs say why it has not."
-            yield replace(_problem(name, cluster, "CertificateExpiring", cause), advice=advice)
+            yield replace(_problem(service, "CertificateExpiring", cause), advice=advice)
+        for failure in record.proxy_failures:
+            proxies.setdefault((service.cluster, failure.node_id), []).append(failure)
+    yield from (_proxy_failing(cluster, failures) for (cluster, _), failures in proxies.items())
 
 
-def _problem(name: str, cluster: str, reason: str, cause: str) -> ProblemView:
-    id = f"workload/{name}/{reason}"
-    command = f"skep workload describe {name}"
+def _failing(service: Watched, reply: UrlReply) -> ProblemView:
+    watch = service.watch
+    down = [target for target in service.targets if target.name in watch.record.down] or service.targets[:1]
+    cause = no_answer(target.name if target.check.mark else without_query(target.check.url) for target in down)
+    results = filter(watch.is_down, watch.last.results if watch.last else ())
+    known = next((_cause(result, watch) for result in results), "")
+    return replace(
+        _problem(service, "UrlFailing", f"{cause} ({known})" if known else cause),
+        error=reply.detail,
+        since_s=watch.record.failed_s,
+        advice=watch.record.advice or url_advice(down[0].check, reply),
+        domains=tuple(target.name for target in down),
+    )
+
+
+def no_answer(names: Iterable[str]) -> str:
+    """Say that these domains or URLs do not answer."""
+    unique = list(dict.fromkeys(names))
+    return f"{listing(unique)} {'does' if len(unique) == 1 else 'do'} not answer"
+
+
+def _proxy_failing(cluster: str, failures: Sequence[ProxyFailure]) -> ProblemView:
+    first = failures[0]
+    subject = f"{cluster}/{first.node_id}"
     return ProblemView(
-        id, Attention.NEEDS_YOU, "workload", name, name, reason, cause, cluster, command=command, services=(name,)
+        id=f"node/{subject}/ProxyFailing",
+        attention=Attention.NEEDS_YOU,
+        kind="node",
+        subject=subject,
+        name=first.node,
+        reason="ProxyFailing",
+        cause=f"{no_answer(failure.domain for failure in failures)} through this node's proxy, but through another",
+        cluster=cluster,
+        error=first.detail,
+        advice=first.advice,
+        command="skep status",
+    )
+
+
+def _problem(service: Watched, reason: str, cause: str) -> ProblemView:
+    name = service.name
+    return ProblemView(
+        id=f"workload/{name}/{reason}",
+        attention=Attention.NEEDS_YOU,
+        kind="workload",
+        subject=name,
+        name=name,
+        reason=reason,
+        cause=cause,
+        cluster=service.cluster,
+        command=f"skep workload describe {name}",
+        services=(name,),
     )

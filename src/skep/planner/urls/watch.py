@@ -1,17 +1,31 @@
-"""Follows a service's URL from probe to probe: whether it is confirmed, excused or a problem."""
+"""Follows a service's domains from probe to probe: whether they are confirmed, down by plan, or a problem."""
 
 import hashlib
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL
-from skep.model.urls import ANSWER_S, UrlCheck, UrlRecord, UrlReply, UrlState
-from skep.planner.urls.disruptions import Disruptions
+from skep.model.urls import ANSWER_S, ProxyFailure, UrlRecord, UrlReply, UrlState
+from skep.planner.urls.advice import proxy_advice, serving_advice, way_advice
+from skep.planner.urls.disruptions import Disruption, Disruptions
+from skep.planner.urls.targets import Result
 
 PROXY_LAG_S = 20.0
 """A proxy may serve by the old labels for this long. By default, Traefik polls every 15 s and waits up to 2 s more."""
+
+ALL_PROXIES_S = 90.0
+"""New labels wait this long for the last proxy. After that, one is enough, so a broken proxy blocks no release."""
+
+DOWN_S = 15.0
+"""A domain that has answered before may fail this long before it is a problem.
+
+An alert must arrive within 2 minutes, of which an election can take 45 s, and the receiver's own wait 30 s.
+"""
+
+RELEASE_S = 60.0
+"""A failure that begins this soon after a change of a needed service may be a part of its release."""
 
 HARMLESS_S = 60.0
 """A disruption explains no failure if the URL still answered after this much of it. A stop takes a while to act."""
@@ -29,41 +43,71 @@ EXPIRY_MAX_S = 14 * 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A reply, and its circumstances. `at_s` is the monotonic time of its start.
+    """The results of a service's targets, and their circumstances. `at_s` is the monotonic time of the start.
 
     labels: the digest of the service's labels. With `is_rolled_out`, the service had them before the probe.
-    is_maintained: a round has its turn in the cluster, and checks the URL itself.
+    is_maintained: a round has its turn in the cluster, and checks the domains itself.
+    is_releasing: the service, or one that it may need, has just been changed.
     """
 
-    check: UrlCheck
-    reply: UrlReply
+    results: tuple[Result, ...]
     at_s: float
     wall_s: float
     labels: str
     is_rolled_out: bool
     disruptions: Disruptions
     is_maintained: bool = False
+    is_releasing: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """A leader's knowledge of a URL. Times are monotonic, and infinite if they have not begun.
+    """A leader's knowledge of a service's domains. Times are monotonic, and infinite if they have not begun.
 
+    state: the state of all targets, as seen through the proxies.
     rolled_out_s: since when the service has run with the labels of `last`.
-    unexplained_s: since when the URL has failed without a known cause.
+    failing_s: since when a domain has been down without a plan.
+    is_starting: the present failure has met a release, a stop or a round, after which a service needs time to start.
     disrupted_s: when each present disruption was first seen.
+    lagging_s: since when each domain has failed through one proxy, by the domain and the ID of the node.
     """
 
     record: UrlRecord = field(default_factory=UrlRecord)
     state: UrlState = UrlState.UNKNOWN
     last: Probe | None = None
     rolled_out_s: float = math.inf
-    unexplained_s: float = math.inf
+    failing_s: float = math.inf
+    is_starting: bool = False
     disrupted_s: Mapping[str, float] = field(default_factory=dict)
+    lagging_s: Mapping[tuple[str, str], float] = field(default_factory=dict)
 
     @property
     def pause_s(self) -> float:
-        return RETRY_S if self.unexplained_s < math.inf and not self.record.failure else INTERVAL_S
+        return RETRY_S if self.failing_s < math.inf and not self.record.failure else INTERVAL_S
+
+    @property
+    def is_planned(self) -> bool:
+        """Whether a stop, a backup or a round's turn excuses the present failure."""
+        return self.is_starting and self.failing_s == math.inf
+
+    def is_down(self, result: Result) -> bool:
+        """Whether visitors get no answer. A failure through DNS counts only if that way has worked before."""
+        if result.target.name in self.record.reached and not result.is_reached:
+            return True
+        return not result.is_served and not (result.target.is_routed and result.inside is None)
+
+    def causes(self, result: Result) -> list[Disruption]:
+        """The disruptions that may explain why this result of the last probe is down."""
+        present = self.last.disruptions.items() if self.last else ()
+        suspects = (disruption for id, disruption in present if id not in self.record.harmless)
+        return [disruption for disruption in suspects if disruption.is_of_hosts or not result.is_served]
+
+    def state_of(self, result: Result) -> UrlState:
+        """The state of one target for visitors."""
+        if not self.is_down(result):
+            return UrlState.ANSWERING if result.is_served else UrlState.UNKNOWN
+        states = {disruption.state for disruption in self.causes(result)}
+        return next((state for state in (UrlState.HALTED, UrlState.STOPPED) if state in states), UrlState.FAILING)
 
 
 def labels_digest(spec: WorkloadSpec) -> str:
@@ -75,9 +119,16 @@ def labels_digest(spec: WorkloadSpec) -> str:
     return hashlib.sha256(ascii(labels).encode()).hexdigest()[:16]
 
 
+def failure_of(result: Result) -> tuple[UrlReply, str]:
+    """The reply and the advice of a target that is down."""
+    return (result.outside, way_advice(result)) if result.is_served else (result.reply, serving_advice(result))
+
+
 def stopped(watch: Watch) -> Watch:
     """The watch of a service that its user has stopped. It is not probed, and its problems end."""
-    return Watch(UrlRecord(watch.record.labels, watch.record.harmless), UrlState.STOPPED)
+    before = watch.record
+    record = UrlRecord(before.labels, before.harmless, answered=before.answered, reached=before.reached)
+    return Watch(record, UrlState.STOPPED, is_starting=True)
 
 
 def after(watch: Watch, probe: Probe) -> Watch:
@@ -85,45 +136,110 @@ def after(watch: Watch, probe: Probe) -> Watch:
     before_s = watch.rolled_out_s if watch.last and watch.last.labels == probe.labels else math.inf
     watch = replace(
         watch,
-        record=replace(watch.record, expiring_s=_expiring_s(probe)) if probe.reply.status else watch.record,
+        record=_with_expiry(_with_answers(watch.record, probe), probe),
         last=probe,
         rolled_out_s=min(before_s, probe.at_s) if probe.is_rolled_out else math.inf,
         disrupted_s={id: watch.disrupted_s.get(id, probe.at_s) for id in probe.disruptions},
     )
-    return _answered(watch, probe) if probe.check.accepts(probe.reply.status) else _failed(watch, probe)
+    unserved = [watch.state_of(result) for result in probe.results if not result.is_served]
+    watch = replace(watch, state=unserved[0] if unserved else UrlState.ANSWERING)
+    watch = _with_proxy_failures(_confirmed(watch, probe), probe)
+    if down := [result for result in probe.results if watch.is_down(result)]:
+        return _failed(watch, probe, down)
+    return watch if unserved else _answered(watch, probe)
 
 
-def _expiring_s(probe: Probe) -> float:
+def _with_answers(record: UrlRecord, probe: Probe) -> UrlRecord:
+    """The record with the targets that have ever answered. It forgets those that the service no longer has."""
+    answered = (one for one in probe.results if one.is_served or one.target.name in record.answered)
+    reached = (one for one in probe.results if one.is_reached or one.target.name in record.reached)
+    return replace(record, answered=_names(answered), reached=_names(reached))
+
+
+def _names(results: Iterable[Result]) -> tuple[str, ...]:
+    return tuple(result.target.name for result in results)
+
+
+def _with_expiry(record: UrlRecord, probe: Probe) -> UrlRecord:
+    """The record with the first certificate that is about to expire. Each proxy may have its own."""
+    seen: list[tuple[UrlReply, str]] = []
+    for result in probe.results:
+        replies = [one.reply for one in result.inside or ()] if result.target.is_routed else []
+        if result.is_reached or not result.target.is_routed:
+            replies.append(result.outside)
+        seen += ((reply, result.target.name) for reply in replies if reply.status)
+    ends = ((end_s, name) for reply, name in seen if (end_s := _expiring_s(reply, probe.wall_s)))
+    end_s, name = min(ends, default=(0.0, ""))
+    return replace(record, expiring_s=end_s, expiring=name) if seen else record
+
+
+def _expiring_s(reply: UrlReply, wall_s: float) -> float:
     """The wall time at which the certificate expires, if that is soon; else 0."""
-    start_s, end_s = probe.reply.valid_s or (0.0, 0.0)
-    return end_s if end_s - probe.wall_s < min(EXPIRY_MAX_S, EXPIRY_SHARE * (end_s - start_s)) else 0.0
+    start_s, end_s = reply.valid_s or (0.0, 0.0)
+    return end_s if end_s - wall_s < min(EXPIRY_MAX_S, EXPIRY_SHARE * (end_s - start_s)) else 0.0
+
+
+def _confirmed(watch: Watch, probe: Probe) -> Watch:
+    """The watch with the probe's labels, if the proxies have had the time to read them, and answer."""
+    wait_s = ALL_PROXIES_S if any(result.lagging for result in probe.results) else PROXY_LAG_S
+    if watch.state is UrlState.ANSWERING and probe.at_s - watch.rolled_out_s >= wait_s:
+        return replace(watch, record=replace(watch.record, labels=probe.labels))
+    return watch
+
+
+def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
+    """The watch with the proxies that have failed for ANSWER_S while another one answered.
+
+    No new failure counts during a round's turn. A known one lasts until that proxy answers or is gone.
+    """
+    known = {(failure.domain, failure.node_id): failure for failure in watch.record.proxy_failures}
+    lagging_s: dict[tuple[str, str], float] = {}
+    failures: list[ProxyFailure] = []
+    for result in probe.results:
+        name = result.target.name
+        if result.inside is None:
+            failures += (failure for failure in known.values() if failure.domain == name)
+        for one in result.failing:
+            key = name, one.proxy.node_id
+            if result.lagging and not probe.is_maintained:
+                lagging_s[key] = watch.lagging_s.get(key, probe.at_s)
+            if probe.at_s - lagging_s.get(key, math.inf) >= ANSWER_S:
+                advice = proxy_advice(result.target.check, one)
+                failures.append(ProxyFailure(one.proxy.node_id, one.proxy.node, name, one.reply.detail, advice))
+            elif key in known:
+                failures.append(known[key])
+    return replace(watch, record=replace(watch.record, proxy_failures=tuple(failures)), lagging_s=lagging_s)
 
 
 def _answered(watch: Watch, probe: Probe) -> Watch:
-    """The watch after an answer. Disruptions that the URL has outlasted are noted as harmless."""
+    """The watch after all targets have answered. Disruptions that they have outlasted are noted as harmless."""
     before = watch.record
     harmless = (
         id for id, since_s in watch.disrupted_s.items() if id in before.harmless or probe.at_s - since_s >= HARMLESS_S
     )
-    labels = probe.labels if probe.at_s - watch.rolled_out_s >= PROXY_LAG_S else before.labels
-    record = UrlRecord(labels, tuple(sorted(harmless)), expiring_s=before.expiring_s)
-    return replace(watch, record=record, state=UrlState.ANSWERING, unexplained_s=math.inf)
+    record = replace(before, harmless=tuple(sorted(harmless)), failure=None, failed_s=0.0, down=(), advice="")
+    return replace(watch, record=record, failing_s=math.inf, is_starting=False)
 
 
-def _failed(watch: Watch, probe: Probe) -> Watch:
-    """The watch after a failed probe. A failure that nothing explains becomes a problem after ANSWER_S.
-
-    A problem is rewritten only for another status or fault, because a detail may differ with each probe.
-    """
+def _failed(watch: Watch, probe: Probe, down: Sequence[Result]) -> Watch:
+    """The watch after a probe with targets that are down. A failure that nobody has planned becomes a problem."""
+    is_accident = any(cause.is_accident for result in down for cause in watch.causes(result))
+    is_stopped = all(watch.state_of(result) is not UrlState.FAILING for result in down)
+    if is_stopped or (probe.is_maintained and not is_accident):
+        return replace(watch, failing_s=math.inf, is_starting=True)
+    since_s = min(watch.failing_s, probe.at_s)
+    is_starting = watch.is_starting or probe.is_releasing
+    has_answered = any(result.target.name in watch.record.answered for result in down)
+    patience_s = DOWN_S if has_answered and (is_accident or not is_starting) else ANSWER_S
     record = watch.record
-    reply = probe.reply
-    causes = {state for id, state in probe.disruptions.items() if id not in record.harmless}
-    if causes or probe.is_maintained:
-        state = next((state for state in (UrlState.HALTED, UrlState.STOPPED) if state in causes), UrlState.FAILING)
-        return replace(watch, state=state, unexplained_s=math.inf)
-    since_s = min(watch.unexplained_s, probe.at_s)
-    if record.failure is None and probe.at_s - since_s >= ANSWER_S:
-        record = replace(record, failure=reply, failed_s=probe.wall_s - (probe.at_s - since_s))
-    elif record.failure and (record.failure.status, record.failure.fault) != (reply.status, reply.fault):
-        record = replace(record, failure=reply)
-    return replace(watch, record=record, state=UrlState.FAILING, unexplained_s=since_s)
+    if record.failure or probe.at_s - since_s >= patience_s:
+        record = _with_failure(record, down, probe.wall_s - (probe.at_s - since_s))
+    return replace(watch, record=record, failing_s=since_s, is_starting=is_starting)
+
+
+def _with_failure(record: UrlRecord, down: Sequence[Result], failed_s: float) -> UrlRecord:
+    """The record with its problem. The reply changes only with its status or fault: a detail may differ each time."""
+    reply, advice = failure_of(down[0])
+    if record.failure and (record.failure.status, record.failure.fault) == (reply.status, reply.fault):
+        reply = record.failure
+    return replace(record, failure=reply, failed_s=record.failed_s or failed_s, down=_names(down), advice=advice)

@@ -663,6 +663,7 @@ export interface ProblemView {
   nodes: Array<string>;
   remedy: Remedy | null;
   routine: boolean;
+  domains: Array<string>;
 }
 
 export type Proof = "files restored" | "verified";

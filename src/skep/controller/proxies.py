@@ -1,0 +1,99 @@
+"""Reads the proxies of a Swarm, and their logs. The probes of all services share these readings."""
+
+import asyncio
+import math
+from collections import defaultdict
+from contextlib import aclosing
+from dataclasses import dataclass, field
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.model.errors import SkepError, StaleTermError
+from skep.model.logs import LogOptions
+from skep.planner.urls.advice import certificate_error
+from skep.planner.urls.proxies import Proxy, is_proxy, proxies_of
+from skep.planner.volumes.sites import SwarmData
+from skep.ports import Clock
+from skep.system.logs import log
+
+READ_S = 3.0
+"""The time for one reading. A Swarm without a leader must not delay the probes."""
+
+LISTING_S = 5.0
+"""A listing of the proxies is used for this long."""
+
+LOG_S = 10.0
+"""A reading of a proxy's log is used for this long."""
+
+LOG_LINES = 2000
+"""The end of a log that is searched. One unknown token of a challenge writes 30 lines."""
+
+
+@dataclass(slots=True)
+class _Readings:
+    """The last readings of one Swarm. Times are monotonic. `logs` has the time and the lines of each task."""
+
+    swarm: SwarmData | None = None
+    listed_s: float = -math.inf
+    listing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    logs: dict[str, tuple[float, list[str]]] = field(default_factory=dict)
+    reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class Proxies:
+    """The cached proxies of all Swarms."""
+
+    def __init__(self, clusters: ClusterRegistry, clock: Clock) -> None:
+        self._clusters = clusters
+        self._clock = clock
+        self._readings: defaultdict[str, _Readings] = defaultdict(_Readings)
+
+    async def of(self, cluster: str, service: str) -> tuple[Proxy, ...] | None:
+        """The proxies that can reach the service. If the Swarm cannot be read, the last known ones, or else None."""
+        readings = self._readings[cluster]
+        async with readings.listing:
+            if cluster and self._clock.monotonic_s() - readings.listed_s >= LISTING_S:
+                readings.swarm = await self._list(cluster) or readings.swarm
+                readings.listed_s = self._clock.monotonic_s()
+        return proxies_of(readings.swarm, service) if readings.swarm else None
+
+    async def certificate_error(self, cluster: str, proxy: Proxy, name: str) -> str:
+        """The proxy's last error about a certificate for this name. Empty if it has none, or its log is unreadable."""
+        readings = self._readings[cluster]
+        async with readings.reading:
+            now_s = self._clock.monotonic_s()
+            readings.logs = {task: entry for task, entry in readings.logs.items() if now_s - entry[0] < LOG_S}
+            if proxy.task_id not in readings.logs:
+                lines = await self._read_log(cluster, proxy)
+                readings.logs[proxy.task_id] = self._clock.monotonic_s(), lines
+            return certificate_error(readings.logs[proxy.task_id][1], name)
+
+    async def _list(self, cluster: str) -> SwarmData | None:
+        try:
+            async with asyncio.timeout(READ_S):
+                manager = await self._clusters.manager(cluster)
+                services = await manager.services()
+                ids = [service.id for service in services if is_proxy(service)]
+                if not ids:
+                    return SwarmData((), (), (), {})
+                tasks = await manager.tasks({"service": ids, "desired-state": ["running"]})
+                return SwarmData(await manager.nodes(), services, tasks, {})
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:
+            log.debug("cannot list the proxies", cluster=cluster, error=str(error))
+            return None
+
+    async def _read_log(self, cluster: str, proxy: Proxy) -> list[str]:
+        """The lines that have arrived in time."""
+        lines: list[str] = []
+        try:
+            async with asyncio.timeout(READ_S):
+                manager = await self._clusters.manager(cluster)
+                async with aclosing(manager.logs(proxy.task_id, LogOptions(LOG_LINES), task=True)) as batches:
+                    async for batch in batches:
+                        lines += (line.text for line in batch)
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:
+            log.debug("cannot read the log of a proxy", service=proxy.service, node=proxy.node, error=str(error))
+        return lines
