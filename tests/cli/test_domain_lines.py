@@ -36,9 +36,9 @@ def test_each_domain_says_through_how_many_proxies_it_answers():
         ]
     ) == [
         "Domains: 4 of 4 answer",
+        "  new.test   answers through 1 of 1 proxy, not yet through DNS",
         "  x.test     answers through 1 of 2 proxies, not yet through DNS",
         "  blog.test  answers",
-        "  new.test   answers through 1 of 1 proxy, not yet through DNS",
         "  shop.test  answers through 2 of 2 proxies",
         "  Proxy: no answer through n2 (10.0.0.2): timed out",
     ]
@@ -59,7 +59,8 @@ def test_dead_domains_come_first_and_share_their_cause_and_advice():
         "  d.test  does not answer: HTTP 502",
         "  a.test  answers",
         "  Cause: node n1 is down",
-        "  To do (b.test, c.test): Look.",
+        "  For b.test, c.test:",
+        "    To do: Look.",
     ]
 
 

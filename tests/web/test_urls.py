@@ -22,9 +22,13 @@ def test_the_url_is_a_link_with_its_last_result(page: Page, site: Site, route: s
     site.deploy(shop(replace(service("api", replicas=2), options=ServiceOptions(url=URL)), service("db")))
     site.settle()
     site.open(page, route)
-    expect(page.get_by_role("link", name=URL)).to_have_attribute("href", URL)
-    expect(page.locator(".url")).to_have_text(f"{URL} answers")
+    expect(page.get_by_role("link", name="shop.example.org")).to_have_attribute("href", URL)
+    expect(page.locator(".domain-result")).to_have_text("answers")
     status = 502
     site.call(site.core.urls.probe, ["shop_api"])
-    expect(page.locator(".url")).to_have_text(f"{URL} does not answer: HTTP 502")
+    expect(page.locator(".domain-result")).to_have_text("does not answer: HTTP 502")
+    expect(page.locator(".status-headline").first).to_contain_text("shop.example.org does not answer")
+    expect(page.locator(".status-headline .ok")).to_have_count(0)
+    stack = site.view("stack/shop")
+    assert [(url.service, url.state) for url in stack.urls] == [("shop_api", "failing")]
     assert_usable_in_all_looks(page)

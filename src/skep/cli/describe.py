@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 
 from skep.cli import tables
 from skep.cli.client import Client
+from skep.cli.domain_lines import domain_lines, domains
 from skep.cli.errors import CommandError
 from skep.cli.last_output import last_output
 from skep.cli.output import Table
@@ -22,10 +23,16 @@ def failure_output(client: Client, view: View) -> list[str]:
 
 def description(view: View, whole: Callable[[Table], list[str]], advice: str = "") -> list[str]:
     """The output of `describe`. `whole` formats a table without truncation."""
-    lines = tables.facts(view, advice)
+    lines = head(view, advice)
     return (
         lines + _below(tables.conditions(view), whole) + volumes_of(view, whole) + _below(tables.replicas(view), whole)
     )
+
+
+def head(view: View, advice: str) -> list[str]:
+    """The facts at the top of `describe`, and the object's domains."""
+    listed = domain_lines([view])
+    return tables.facts(view, advice) + (["", *listed] if listed else [])
 
 
 def _below(table: Table, whole: Callable[[Table], list[str]]) -> list[str]:
@@ -49,6 +56,8 @@ def fetch_advice(client: Client, view: View) -> str:
 
 def advice_for(view: View, problems: Sequence[View]) -> str:
     """The advice for the object's most urgent problem, or else for a problem elsewhere that explains its state."""
+    given = {domain.advice for domain in domains([view]) if domain.advice}  # it stands below the domains
+    problems = [candidate for candidate in problems if candidate["advice"] not in given]
     advised = [candidate for candidate in problems if candidate["advice"] or candidate["attention"] == "needs-you"]
     own = [
         candidate for candidate in advised if (candidate["kind"], candidate["subject"]) == (view["kind"], view["name"])

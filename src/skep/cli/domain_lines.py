@@ -48,8 +48,14 @@ class Domain:
         return self.through_dns == "failing" and bool(self.working)
 
     @property
+    def is_down(self) -> bool:
+        return self.state in DOWN
+
+    @property
     def is_well(self) -> bool:
-        return self.state == "answering" and len(self.working) == len(self.proxies)
+        """Whether it answers in every way that skep probes."""
+        is_reached = not self.proxies or self.through_dns == "answering"
+        return self.state == "answering" and is_reached and len(self.working) == len(self.proxies)
 
     @property
     def result(self) -> str:
@@ -59,10 +65,12 @@ class Domain:
         if self.is_misdirected:
             return f"does not answer through DNS, but {through}"
         if self.state != "answering":
-            detail = self.detail if self.state in DOWN else ""
+            detail = self.detail if self.is_down else ""
             return ": ".join(filter(None, (RESULTS[self.state], detail)))
         if not self.proxies:
             return "answers"
+        if not self.working:
+            return f"answers through DNS, but {through}"
         return f"answers {through}" + ("" if self.through_dns == "answering" else ", not yet through DNS")
 
 
@@ -95,8 +103,9 @@ def _address(url: str) -> str:
 
 
 def domains(views: Iterable[View]) -> list[Domain]:
-    """The domains of these objects, the worst first. Services that share a host are told apart by their URLs."""
-    found = [domain for view in views for domain in domains_of(view.get("url"))]
+    """The domains of these workloads and stacks, the worst first. A shared host is shown with each URL's path."""
+    urls = {url["service"]: url for view in views for url in (view.get("url"), *view.get("urls", ())) if url}
+    found = [domain for url in urls.values() for domain in domains_of(url)]
     uses = Counter(domain.name for domain in found)
     named = [_with_path(domain) if uses[domain.name] > 1 else domain for domain in found]
     return sorted(named, key=lambda domain: (list(RESULTS).index(domain.state), domain.is_well, domain.name))
@@ -127,23 +136,55 @@ def summary(found: Sequence[Domain]) -> str:
     return f"{answering} of {len(found)} {'answers' if 1 in (answering, len(found)) else 'answer'}"
 
 
+def verdict(found: Sequence[Domain]) -> str:
+    """One sentence about the domains, of which there is at least one. It tells the worst state."""
+    worst = found[0]
+    if len(found) == 1:
+        return plain(f"{worst.name} {RESULTS[worst.state]}")
+    if worst.state == "answering":
+        return f"All {len(found)} domains answer"
+    if not worst.is_down:
+        return f"{sum(domain.state != 'answering' for domain in found)} of {len(found)} domains are not probed"
+    down = sum(domain.is_down for domain in found)
+    return f"{down} of {len(found)} domains {'does' if down == 1 else 'do'} not answer"
+
+
+def outage_text(view: View) -> str:
+    """Names the dead domains of a workload or stack that should serve them. Empty if there are none."""
+    idle = {member["id"] for member in view.get("members", ()) if view.get("urls") and not member["wanted"]}
+    down = [domain for domain in domains([view]) if domain.is_down and domain.service not in idle]
+    return results_text(down) if view["desired"] else ""
+
+
+def results_text(found: Sequence[Domain]) -> str:
+    """The domains in one line. Those with the same result share it."""
+    names: dict[str, list[str]] = {}
+    for domain in found:
+        names.setdefault(domain.result, []).append(domain.name)
+    subjects = {result: own[0] if len(own) == 1 else f"each of {', '.join(own)}" for result, own in names.items()}
+    return plain("; ".join(f"{subject} {result}" for result, subject in subjects.items()))
+
+
 def _row(domain: Domain, width: int) -> str:
     name = plain(domain.name)
     return f"{name}{' ' * (width - display_width(name))}  {plain(domain.result)}"
 
 
 def notes(found: Sequence[Domain]) -> list[str]:
-    """The causes, proxies and advice. Each stands once, and names its domains unless it holds for all in trouble."""
-    troubled = [domain for domain in found if domain.state in DOWN or any(_notes(domain))]
+    """Each cause, proxy and advice once. It stands below the names of its domains, unless all in trouble have it."""
+    troubled = [domain for domain in found if domain.is_down or any(_notes(domain))]
     names: dict[tuple[str, str], list[str]] = {}
     for domain in troubled:
         for note in _notes(domain):
             names.setdefault(note, []).append(domain.name)
-    lines = []
+    scopes: dict[str, list[str]] = {"": []}
     for label, text in sorted(names, key=lambda note: _LABELS.index(note[0])):
         own = names[label, text]
-        scope = "" if len(own) == len(troubled) else f" ({', '.join(own)})"
-        lines.append(plain(f"{label}{scope}: {text}"))
+        scope = "" if len(own) == len(troubled) else ", ".join(own)
+        scopes.setdefault(scope, []).append(plain(f"{label}: {text}"))
+    lines = scopes.pop("")
+    for scope, texts in scopes.items():
+        lines += [plain(f"For {scope}:"), *(INDENT + text for text in texts)]
     return lines
 
 

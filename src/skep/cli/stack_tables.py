@@ -6,6 +6,7 @@ from difflib import SequenceMatcher
 from typing import Any
 
 from skep.cli import tables
+from skep.cli.domain_lines import outage_text
 from skep.cli.output import INDENT, Table, localised, moment, plain
 from skep.cli.schedule_tables import planned_run
 from skep.cli.tables import View, service_state
@@ -175,14 +176,14 @@ def services(found: Sequence[View]) -> Table:
             service["name"],
             service["image"],
             f"{service['ready']}/{service['desired']}",
-            service_state(service["state"]),
+            "Degraded" if service["state"] == "ready" and outage_text(service) else service_state(service["state"]),
             ",".join(
                 sorted(
                     {address.rpartition(":")[2] for address in service["endpoints"]}, key=lambda port: (len(port), port)
                 )
             ),
             tables.builds(service),
-            localised(service["detail"]),
+            "; ".join(filter(None, (localised(service["detail"]), tables.domains_text(service)))),
         )
         for service in found
     )

@@ -1,9 +1,10 @@
 """Turns API views into tables and one-word states. Column names and order are stable (docs/cli.md)."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
+from skep.cli.domain_lines import RESULTS, domains, domains_of, outage_text, results_text
 from skep.cli.output import Table, age, localised, moment, plain, soon
 from skep.cli.schedule_tables import schedule_facts
 from skep.model.phrases import LEADER, LIVES_ELSEWHERE, WAITS, blamed_service, cause_of_wait, hides_count
@@ -149,6 +150,12 @@ def shown_state(view: View) -> State:
     return State("Degraded", plain(causes[0])) if causes and state.word == "Ready" else state
 
 
+def listed_state(view: View) -> State:
+    """Like `shown_state`, but a service or stack whose domain is down is not Ready either."""
+    state = shown_state(view)
+    return replace(state, word="Degraded") if state.word == "Ready" and outage_text(view) else state
+
+
 def troubled_services(stack: View) -> list[str]:
     """The workloads of the services that are not ready, or that caused an automatic rollback."""
     failed = [service["id"] for service in stack["members"] if service["life"] == "failed"]
@@ -223,7 +230,7 @@ READY: Column = ("READY", lambda view: f"{count_text(view['ready'], view)}/{view
 REPLICAS: Column = ("REPLICAS", _replicas)
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
-STATE: Column = ("STATE", lambda view: shown_state(view).word)
+STATE: Column = ("STATE", lambda view: listed_state(view).word)
 DETAIL: Column = ("DETAIL", lambda view: _with_age(view, _detail(view)))
 
 STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
@@ -245,29 +252,35 @@ def _detail(view: View) -> str:
         orphans = [member["slot"] for member in view["members"] if member["life"] == "orphaned"]
         if orphans:
             hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
-            return "; ".join(filter(None, (shown_state(view).detail, hint)))
+            return "; ".join(filter(None, (shown_state(view).detail, outage_text(view), hint)))
     nodes = [f"{member['node']} is {word}" for member in view["members"] if (word := _unavailable(member))]
     remark = ""
     if view["kind"] == "group":
         remark = ", ".join(nodes)
     elif _has_completed(view):
         remark = "Completed"
-    return "; ".join(filter(None, (shown_state(view).detail, remark, url_text(view.get("url")))))
+    return "; ".join(filter(None, (shown_state(view).detail, remark, domains_text(view))))
+
+
+def domains_text(view: View) -> str:
+    """A service's domains or its URL, with the last results. Of a stack, only the domains that are down."""
+    if not view.get("url"):
+        return outage_text(view)
+    return url_text(view["url"]) if _has_only_url(view) else results_text(domains([view]))
+
+
+def _has_only_url(view: View) -> bool:
+    """Whether the service's URL says all about its domains."""
+    found = domains_of(view.get("url"))
+    return len(found) == 1 and not found[0].proxies and found[0].state == view["url"]["state"]
 
 
 def url_text(url: View | None) -> str:
     """A service's URL with its last result. Older servers report none."""
     if not url:
         return ""
-    result = {
-        "answering": "answers",
-        "failing": "does not answer",
-        "stopped": "is down while a service is stopped",
-        "halted": "is down during a backup, restore or move",
-        "paused": "is not probed until `skep resume`",
-    }
     detail = "" if url["state"] in ("answering", "unknown") else url["detail"]
-    return _words(plain(f"{url['url']} {result.get(url['state'], 'is not probed yet')}"), detail)
+    return _words(plain(f"{url['url']} {RESULTS.get(url['state'], RESULTS['unknown'])}"), detail)
 
 
 def _has_completed(view: View) -> bool:
@@ -430,7 +443,8 @@ def _generation(view: View) -> str:
 
 def facts(view: View, advice: str) -> list[str]:
     """The name-value lines at the top of `describe`."""
-    state = shown_state(view)
+    state = listed_state(view)
+    why = state.detail or (outage_text(view) if state.word == "Degraded" else "")
     unit = " services" if view["kind"] == "stack" else ""
     pairs = (
         ("Name", view["name"]),
@@ -444,8 +458,8 @@ def facts(view: View, advice: str) -> list[str]:
         ("Commit", view.get("commit", "")),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),
-        ("URL", url_text(view.get("url"))),
-        ("State", state.word + (f": {state.detail}" if state.detail else "")),
+        ("URL", url_text(view["url"]) if _has_only_url(view) else ""),
+        ("State", state.word + (f": {why}" if why else "")),
         ("Paused", view["paused"]),
         *schedule_facts(view.get("schedule")),
         ("To do", advice),

@@ -73,6 +73,7 @@ class KeyView:
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
     `schedule` is null unless it is a workload with a schedule, and `url` unless it is a service with a URL.
+    `urls` has those of a stack's services.
     `stack` names the stack that a workload belongs to, if any.
     `build` is the start of the digest or ID of the `image` that runs. `previousBuild` is that of an earlier release
     that still runs. Both are empty if no such replica runs, or if its build is unknown.
@@ -109,6 +110,7 @@ class KeyView:
     previous_build: str = ""
     schedule: ScheduleView | None = None
     url: UrlView | None = None
+    urls: tuple[UrlView, ...] = ()
     commit: str = ""
 
 

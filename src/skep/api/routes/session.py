@@ -28,6 +28,7 @@ class Session:
     """The client's name in events and its role, and the server's host name, controller name and version.
 
     `shared`: whether several servers can use the store. `servers`: their origins from --web-servers, only over TLS.
+    `installation`: the name of the installation, or empty if `skep install` has not set up this server.
     """
 
     name: str
@@ -37,6 +38,7 @@ class Session:
     version: str
     shared: bool
     servers: tuple[str, ...]
+    installation: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +62,9 @@ def session_router(
         hostname = socket.gethostname()
         servers = getattr(request.state, "web_servers", ())
         role: Literal["admin", "viewer"] = "admin" if may_change(request) else "viewer"
-        return Session(who(request), role, hostname, info.controller, info.version, leadership is not None, servers)
+        is_shared = leadership is not None
+        installation = plane.installed.name if plane.installed else ""
+        return Session(who(request), role, hostname, info.controller, info.version, is_shared, servers, installation)
 
     @router.post(
         "/web/link", response_model=response_schema(Link), operation_id="web_link", responses=problems(409, 415)

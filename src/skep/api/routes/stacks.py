@@ -30,6 +30,7 @@ from skep.model.delivery import DeliveryView
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
+from skep.model.urls import UrlView
 from skep.model.views import (
     ApplyOptions,
     Caller,
@@ -115,8 +116,8 @@ class StackPlanResult:
 @dataclass(frozen=True, slots=True)
 class StackServiceView:
     """A service of a stack. `name` is also the name of its workload, and `state` is its `life` as a member of the
-    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service. `build` and
-    `previousBuild` are as in KeyView."""
+    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service. `build`,
+    `previousBuild` and `url` are as in KeyView."""
 
     name: str
     state: str
@@ -128,6 +129,7 @@ class StackServiceView:
     replicas: tuple[MemberView, ...] = ()
     build: str = ""
     previous_build: str = ""
+    url: UrlView | None = None
 
 
 def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semaphore) -> APIRouter:
@@ -257,7 +259,13 @@ async def _service_view(status: Status, member: MemberView) -> StackServiceView:
     except NotFoundError:
         return StackServiceView(*summary)
     return StackServiceView(
-        *summary, workload.image, workload.endpoints, workload.members, workload.build, workload.previous_build
+        *summary,
+        workload.image,
+        workload.endpoints,
+        workload.members,
+        workload.build,
+        workload.previous_build,
+        workload.url,
     )
 
 

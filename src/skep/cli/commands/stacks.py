@@ -8,7 +8,8 @@ from skep.cli.api_requests import path_of, quoted, with_query, with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.describe import fetch_advice, volumes_of
+from skep.cli.describe import fetch_advice, head, volumes_of
+from skep.cli.domain_lines import outage_text
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.last_output import last_outputs
 from skep.cli.output import emit, flush, plain, say, show, show_whole
@@ -64,6 +65,8 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
         for service in unknown:
             why = service["detail"] or state.detail or f"the stack is {state.word}"
             sys.stderr.write(f"skep: warning: no replica of {plain(service['name'])} is known: {plain(why)}\n")
+    for outage in filter(None, map(outage_text, listed)):
+        sys.stderr.write(f"skep: warning: {outage}\n")
     if quiet:
         say(*(plain(replica["id"]) for replica in found if replica["id"]))
         return
@@ -76,7 +79,7 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
 def describe(client: Client, name: str, form: str) -> None:
     """Show the status of a stack in detail.
 
-    Shows the conditions, the services, and the last output of failed containers.
+    Shows the domains, the conditions, the services, and the last output of failed containers.
 
     \b
     Example:
@@ -87,7 +90,7 @@ def describe(client: Client, name: str, form: str) -> None:
 
 
 def _description(client: Client, view: View) -> list[str]:
-    lines = tables.facts(view, fetch_advice(client, view))
+    lines = head(view, fetch_advice(client, view))
     found = stack_tables.services(client.get(_path(view["name"], "services", ())))
     for table in (tables.conditions(view), found):
         if table.rows:

@@ -6,16 +6,17 @@ from collections.abc import Sequence
 import skep
 from skep.cli import source_tables, tables
 from skep.cli.client import Client
+from skep.cli.domain_lines import domain_lines, domains
 from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 
 
 def status(client: Client, form: str) -> None:
-    """Show the status of all groups, stacks and workloads.
+    """Show the status of all domains, groups, stacks and workloads.
 
-    Problems follow the table, sorted by who acts next, each with its cause and its next step. Stacks that run
-    without skep come last, each with the command that adopts it.
+    The domains come first, and whether each answers. Problems follow the table, sorted by who acts next, each with its
+    cause and its next step. Stacks that run without skep come last, each with the command that adopts it.
 
     With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
 
@@ -60,8 +61,13 @@ def _status_lines(found: View, source: list[str], unmanaged: list[str], wide: bo
     views = tables.objects(found)
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", *source, ""]
+    if listed := domain_lines(views):
+        head = [*listed, "", *head]
     ready = {view["name"] for view in found["workloads"] if view["converged"]}
-    problems = _problem_lines(found.get("problems", ()), ready, wide)  # an older server reports none
+    reported = found.get("problems", ())  # an older server reports none
+    given = {domain.advice for domain in domains(views)}
+    shortened = [{**problem, "advice": ""} if problem["advice"] in given else problem for problem in reported]
+    problems = _problem_lines(shortened, ready, wide)
     if not views:
         return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems, *unmanaged]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]

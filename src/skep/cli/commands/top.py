@@ -17,10 +17,11 @@ PIPE_WIDTH = 120
 
 
 def top(client: Client, once: bool, form: str) -> None:
-    """Show problems, services and nodes on a live screen.
+    """Show domains, problems, services and nodes on a live screen.
 
-    Problems come first, sorted by who acts next. Below them, each replica appears on its node. Press Enter to describe
-    the selection, l for its logs, s for a shell, / to find, ? for help and q to quit.
+    The domains come first, and then the problems, sorted by who acts next. Below them, each replica appears on its
+    node. Press Enter to describe the selection, l for its logs, s for a shell, / to find, ? for help and q to
+    quit.
 
     Without a terminal, prints the whole overview once.
 

@@ -6,12 +6,12 @@ from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 
+from skep.cli.domain_lines import outage_text
 from skep.cli.output import display_width
-from skep.cli.tables import url_text
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Item, Search
 from skep.cli.top.symbols import RESOURCES, Resource, disk_figures, glyphs, idle_note, node_status, ready_count, sign
-from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, wrap
+from skep.cli.top.text import BOLD, GREY, RED, SELECTED, Line, beside, fit, spread, wrap
 
 MATRIX_NODES_MAX = 24
 COLUMN_MIN = 6
@@ -91,10 +91,10 @@ class Grid:
         return [first, *([("", "  "), *more] for more in rest)]
 
     def _url(self, service: Item, width: int) -> list[Line]:
-        if not (url := service.get("url")):  # an older server reports none
+        """The service's domains that are down. The head of the screen lists the others."""
+        if not (outage := outage_text(service)):
             return []
-        text = [(BOLD if url["state"] == "failing" else GREY, url_text(url))]
-        return [[("", "    "), *line] for line in wrap(text, max(1, width - 4))]
+        return [fit([("", "    "), (f"{RED} {BOLD}", outage)], width)]
 
     def _unplaced(self, replicas: list[Item], width: int) -> list[Line]:
         """The glyphs of the replicas that have no known node."""

@@ -9,7 +9,7 @@ from skep.cli.output import display_width
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.pane import Pane
 from skep.cli.top.state import DESCRIBED, HEALTHY, Item, Overview, Search, State, Subject, is_shown
-from skep.cli.top.summary import ProblemList, event_parts, totals, unmanaged_lines, verdict
+from skep.cli.top.summary import ProblemList, domain_list, event_parts, title, totals, unmanaged_lines
 from skep.cli.top.symbols import GLYPHS, HEADINGS, RESOURCES, SIGNS, SWARM_LEADER, disk_figures, glyph, ready_count
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, elapsed, fit, flow, hang, wrap
 
@@ -96,7 +96,7 @@ class OverviewPage(Page):
         self._grid = choose_grid(Search(Overview(), ""), 0)
 
     def title(self, overview: Overview) -> Line:
-        return [(BOLD, verdict(overview))]
+        return title(overview)
 
     def move(self, key: str) -> None:
         if key == "right" and self.focus is not self._nodes and self._nodes.rows:
@@ -114,7 +114,10 @@ class OverviewPage(Page):
 
     def lines(self, state: State, width: int, height: int) -> list[Line]:
         self._fill(state, width, height)
-        lines = flow(totals(state.overview), width) if height >= SHORT else []
+        lines: list[Line] = []
+        if height >= SHORT:
+            lines += domain_list(state.overview, width, height // 3)
+            lines += flow(totals(state.overview), width)
         if height >= SHORT and (height > 24 or not self._problems.rows):
             lines.append([(GREY, "─" * width)])
         room = height - len(lines)
@@ -133,8 +136,8 @@ class OverviewPage(Page):
         room = height - len(lines) - 2
         events = _events(state, self.query)[:room] if room >= 2 else []
         if events:
-            title = f"Recent events that match '{self.query}'" if self.query else "Recent events"
-            lines.append([(BOLD, title), (GREY, time.strftime("  times in %Z"))])
+            heading = f"Recent events that match '{self.query}'" if self.query else "Recent events"
+            lines.append([(BOLD, heading), (GREY, time.strftime("  times in %Z"))])
             lines += [label + message for label, message in (event_parts(event, state.now_s) for event in events)]
         return lines
 
@@ -152,10 +155,11 @@ class OverviewPage(Page):
         if (grid.search.overview, grid.search.query, grid.width) != (state.overview, self.query, width):
             grid = choose_grid(Search(state.overview, self.query), width)
             self._grid = grid
-        problems = [problem for problem in grid.search.problems if is_shown(problem, state.now_s)]
-        self._problems.fill(
-            [(problem["id"],) for problem in problems], ProblemList(state, problems, width, self._complete).draw
-        )
+        recent = (problem for problem in grid.search.problems if is_shown(problem, state.now_s))
+        problems = [problem for problem in recent if not state.overview.is_premature(problem)]
+        given = {domain.advice for domain in state.overview.domains}
+        problem_list = ProblemList(state, problems, width, self._complete, given)
+        self._problems.fill([(problem["id"],) for problem in problems], problem_list.draw)
         self._services.fill(grid.service_rows, partial(grid.draw_service, now_s=state.now_s))
         if isinstance(grid, Fleet):
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, highlight=self._highlight(state.overview)))
@@ -363,7 +367,7 @@ KEYS = {
     "→ ←": "Select a node, or return to the services",
     "PgDn PgUp": "Move by a page; g and G go to the first and last row",
     "Tab": "Go to the next part of the screen",
-    "/": "Find by name, image or node. All words must match.",
+    "/": "Find by name, domain, image or node. All words must match.",
     "Enter d": "Describe the selection",
     "l": "Follow the logs, or those of a job's latest run",
     "s": "Open a shell in a replica",

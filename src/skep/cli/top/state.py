@@ -12,6 +12,7 @@ from operator import itemgetter
 from sys import intern
 from typing import Any, TypeVar
 
+from skep.cli.domain_lines import Domain, domains
 from skep.cli.output import display_width, plain
 
 T = TypeVar("T")
@@ -62,6 +63,7 @@ class Overview:
         self.unmanaged: Items = {}
         self.uses: Items = {}
         self.scheduled: frozenset[str] = frozenset()
+        self.domains: list[Domain] = []
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
         self.nodes_of: dict[str, frozenset[str]] = {}
@@ -89,6 +91,9 @@ class Overview:
         if new.services is not self.services:
             new.scheduled = frozenset(id for id, service in new.services.items() if service.get("schedule"))
             new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
+            new.domains = domains(new.services.values())
+            for domain in new.domains:
+                new.service_texts[domain.service] += f" {domain.name.casefold()}"
         if new.nodes is not self.nodes:
             new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")
             new.name_widths = {id: display_width(node["name"]) for id, node in new.nodes.items()}
@@ -151,6 +156,13 @@ class Overview:
     def is_stale(self, item: Item) -> bool:
         """Whether the item's cluster cannot be read."""
         return bool(self.clusters.get(item["cluster"], {}).get("stale"))
+
+    def is_premature(self, problem: Item) -> bool:
+        """Whether the problem has ended, but a domain that it may have affected is still down."""
+        if "resolvedSeconds" not in problem:
+            return False
+        failing = {domain.service for domain in self.domains if domain.state == "failing"}
+        return bool(failing) and (problem["kind"] in ("node", "cluster") or not failing.isdisjoint(problem["services"]))
 
     def unresolved(self) -> list[Item]:
         return [problem for problem in self.problems.values() if "resolvedSeconds" not in problem]

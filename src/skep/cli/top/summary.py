@@ -1,16 +1,19 @@
-"""Draws the verdict, the totals, problems and events."""
+"""Draws the verdict, the domains, the totals, problems and events."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import lru_cache
 
-from skep.cli.output import display_width, localised
+from skep.cli import domain_lines
+from skep.cli.output import display_width, localised, plain
 from skep.cli.top.state import Item, Overview, State, section_of
 from skep.cli.top.symbols import HEADINGS, RESOURCES, SIGNS, ready_count
 from skep.cli.top.text import (
+    AMBER,
     BOLD,
     GREEN,
     GREY,
+    RED,
     SELECTED,
     Line,
     beside,
@@ -18,6 +21,7 @@ from skep.cli.top.text import (
     counted,
     elapsed,
     fit,
+    flow,
     hang,
     join,
     spread,
@@ -29,6 +33,39 @@ WIDE = 130
 CAUSE_WIDTH_MAX = 90
 HEADING_WIDTH = max(map(len, HEADINGS.values()))
 SINCE_WIDTH = len("for 119 min")
+
+
+def title(overview: Overview) -> Line:
+    """The verdict on the domains, if there are any, and that on the services."""
+    services = (BOLD, verdict(overview))
+    if not overview.domains:
+        return [services]
+    style = f"{RED} {BOLD}" if overview.domains[0].is_down else BOLD
+    return [(style, domain_lines.verdict(overview.domains)), ("", ". "), services]
+
+
+@lru_cache(maxsize=1)
+def domain_list(overview: Overview, width: int, height: int) -> list[Line]:
+    """The domains in trouble with their notes, and then the names of the others, in at most `height` lines."""
+    lines: list[Line] = []
+    for domain in overview.domains:
+        if not domain.is_well:
+            mark = (RED, "✖ ") if domain.is_down else (AMBER, "! ") if domain.state == "answering" else (GREY, "? ")
+            lines += hang([mark, (BOLD, plain(domain.name)), ("", " ")], [("", plain(domain.result))], width)
+    notes: list[Line] = []
+    for note in domain_lines.notes(overview.domains):
+        indent = " " * (2 + len(note) - len(note.lstrip()))
+        notes += hang([("", indent)], [("", note.lstrip())], width)
+    well = flow(([(GREEN, "✓ "), ("", plain(domain.name))] for domain in overview.domains if domain.is_well), width)
+    lines = _first(lines, max(2, height - len(notes) - bool(well))) + notes
+    return _first(lines + well, height)
+
+
+def _first(lines: list[Line], height: int) -> list[Line]:
+    """The lines that fit. If some do not, the last line counts them."""
+    if len(lines) <= height:
+        return lines
+    return [*lines[: height - 1], [(GREY, f"  and {len(lines) - height + 1} more lines: skep status")]]
 
 
 @lru_cache(maxsize=1)
@@ -100,9 +137,16 @@ def totals(overview: Overview) -> list[Line]:
 
 
 class ProblemList:
-    """Draws problems as rows. Unless `complete`, errors and affected services take one line each."""
+    """Draws problems as rows. Unless `complete`, errors and affected services take one line each.
 
-    def __init__(self, state: State, problems: Sequence[Item], width: int, complete: bool) -> None:
+    `given` is the advice that the screen shows elsewhere.
+    """
+
+    def __init__(
+        self, state: State, problems: Sequence[Item], width: int, complete: bool, given: Collection[str] = ()
+    ) -> None:
+        self._given = given
+        self._advised = {problem["advice"]: problem for problem in reversed(problems)}
         self._state = state
         self._problems = problems
         self._width = width
@@ -166,6 +210,13 @@ class ProblemList:
             return [[(GREY, "run: "), ("", problem["command"])]]
         return steps
 
+    def _advice(self, problem: Item) -> str:
+        """The problem's advice, unless the screen has it further up."""
+        if not problem["advice"] or problem["advice"] in self._given:
+            return ""
+        first = self._advised[problem["advice"]]
+        return str(problem["advice"]) if first is problem else f"Same advice as for {first['name']}."
+
     def _notes(self, problem: Item, width: int) -> list[Line]:
         overview = self._state.overview
         services = [id for id in problem["services"] if ("workload", id) != (problem["kind"], problem["subject"])]
@@ -177,7 +228,7 @@ class ProblemList:
         nodes = [overview.nodes[id]["name"] for id in problem["nodes"] if id in overview.nodes]
         notes += [
             ("on ", GREY, ", ".join(name for name in nodes if name != problem["name"])),
-            ("", "", problem["advice"]),
+            ("", "", self._advice(problem)),
             ("run: ", BOLD, problem["command"]),
         ]
         return [line for label, style, text in notes if text for line in wrap([(GREY, label), (style, text)], width)]

@@ -93,9 +93,12 @@ class Status:
         return await self._completed(view, document), at_s
 
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
-        """Add a stack's commit, or a workload's schedule and URL."""
+        """Add a stack's commit and URLs, or a workload's schedule and URL."""
         if self.commit_of and document.key.kind is Kind.STACK:
             view = replace(view, commit=await self.commit_of(document, view))
+        if document.key.kind is Kind.STACK:
+            urls = (self.url_of(Key(Kind.WORKLOAD, member.id)) for member in view.members)
+            view = replace(view, urls=tuple(filter(None, urls)))
         schedule = await self._schedules.of(document)
         url = self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view

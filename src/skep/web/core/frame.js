@@ -1,6 +1,7 @@
 // The frame around every screen: breadcrumbs, connection status, theme, the tab's title and icon, and announcements.
 
 import { announce, byId, h, icon, patch } from "./dom.js";
+import { deadDomains, isPremature, outageText } from "./domains.js";
 import { counted } from "./format.js";
 import { ATTENTION_LABELS } from "./parts.js";
 import { breadcrumbs, routerEvents } from "./router.js";
@@ -38,22 +39,30 @@ export function startFrame(signal) {
     drawBreadcrumbs();
     drawConnection();
     drawTab();
+    byId("rehearsal").hidden = !isRehearsal();
     byId("source").hidden = !hasSource();
   };
   routerEvents.addEventListener("breadcrumbs", draw, { signal });
-  store.subscribe(
-    (change) =>
-      (change.all || change.problems.size || change.clusters.size || change.groups.size || change.stacks.size) &&
-      draw(),
-    signal,
-  );
+  store.subscribe(({ all, problems, clusters, groups, stacks, services }) => {
+    if (all || problems.size || clusters.size || groups.size || stacks.size) draw();
+    else if (services.size) drawTab();
+  }, signal);
   announceChanges(signal);
 }
 
-/** The name of the only Swarm, or else that of the server's host. A Swarm named after its managers says too little. */
+/**
+ * The name of the installation, or of the only Swarm, or else of the server's host. Outside an installation, a Swarm
+ * named after its managers says too little.
+ */
 function siteName() {
+  if (store.session.installation) return store.session.installation;
   const swarms = [...store.clusters.values()].filter((cluster) => cluster.managers > 0);
   return (swarms.length === 1 && !store.groups.has(swarms[0].id) && swarms[0].id) || store.session.hostname;
+}
+
+/** A rebuilt site has the name of the real one, and is paused until a user says that it has taken its place. */
+function isRehearsal() {
+  return [...store.problems.values()].some(({ reason }) => reason === "SitePaused");
 }
 
 function drawBreadcrumbs() {
@@ -78,8 +87,12 @@ function drawConnection() {
 function drawTab() {
   const attentions = Array.from(store.problems.values(), (problem) => problem.attention);
   const urgent = attentions.filter((attention) => attention === "needs-you").length;
-  const state = urgent ? "needs-you" : attentions.includes("under-way") ? "under-way" : "healthy";
-  const title = [breadcrumbs.at(-1)?.label, siteName()].filter(Boolean).join(" · ");
+  const dead = deadDomains([...store.services.values()]);
+  const isFailing = dead.some((domain) => domain.state === "failing");
+  const isBusy = dead.length > 0 || attentions.includes("under-way");
+  const state = urgent || isFailing ? "needs-you" : isBusy ? "under-way" : "healthy";
+  const site = isRehearsal() ? `Rehearsal or rebuild of ${siteName()}` : siteName();
+  const title = [breadcrumbs.at(-1)?.label, site, dead.length > 0 && outageText(dead)].filter(Boolean).join(" · ");
   if (store.online) setTab(urgent ? `(${urgent}) ${title}` : title, state);
   else setTab(`(offline) ${title}`, "offline");
 }
@@ -102,7 +115,8 @@ function announceChanges(signal) {
     wasOnline = store.online;
     if (!change.problems.size) return;
     const added = [...store.problems.values()].filter(({ id, attention }) => known.get(id)?.attention !== attention);
-    const resolved = [...store.resolved.values()].filter(({ id }) => known.has(id));
+    const dead = deadDomains([...store.services.values()]);
+    const resolved = [...store.resolved.values()].filter((one) => known.has(one.id) && !isPremature(one, dead));
     known = new Map(store.problems);
     const texts = [
       ...added.sort(byUrgency).map(({ attention, name, cause }) => `${ATTENTION_LABELS[attention]}: ${name}: ${cause}`),

@@ -1,6 +1,7 @@
 // Small parts that all screens share. A shape shows a state, and a colour shows who acts next.
 
 import { h, icon } from "./dom.js";
+import { deadDomains, outageText } from "./domains.js";
 import { sum } from "./format.js";
 import { href } from "./router.js";
 import { store } from "./store.js";
@@ -74,6 +75,14 @@ export function readyCount(kind, id) {
   if (kind === "workload" && store.services.get(id)?.schedule) return idleCount("job");
   const ready = items.some((each) => store.isStale(each)) ? "?" : sum(items, (each) => each.ready);
   return h("span", { class: `count ${store.attentionOf(kind, id)}` }, `${ready}/${sum(items, (each) => each.desired)}`);
+}
+
+/** A sign for services with a dead domain, however many replicas run. @param {(ServiceSummary | undefined)[]} services */
+export function outageSign(services) {
+  const dead = deadDomains(services);
+  if (!dead.length) return null;
+  const text = outageText(dead);
+  return h("span", { class: "outage-sign", title: text }, icon("lost", text, "needs-you"));
 }
 
 /** A word in place of the count `0/0`. @param {string} word */

@@ -7,29 +7,37 @@ import { ATTENTION_LABELS, hasScreen, link, readyCount } from "./parts.js";
 import { href } from "./router.js";
 import { runAddress } from "./runs.js";
 import { store } from "./store.js";
-import { countdown, localTimes, since } from "./time.js";
+import { countdown, since } from "./time.js";
 
 /** @import { Child } from './dom.js' */
 /** @import { ProblemView } from './schema.js' */
 /** @import { ListedProblem } from './store.js' */
 
 const NAMES_SHOWN = 4;
+/** Advice with more characters gets a line of its own, below the cause. */
+const SHORT_ADVICE = 80;
 /** Commands whose output is one click away on this page. */
 const READS_ONLY = /^skep (wait|source status|\w+ (describe|history|logs|ls))\b/;
 
-/** @param {ListedProblem} problem @param {Child} [button] The action that most probably helps. */
-export function problemRow(problem, button) {
+/**
+ * @param {ListedProblem} problem
+ * @param {Child} [button] The action that most probably helps.
+ * @param {Map<string, string>} [given] The advice that stands further up, and for whom. The row adds its own.
+ */
+export function problemRow(problem, button, given = new Map()) {
   if (problem.resolvedSeconds) return resolvedRow(problem, problem.resolvedSeconds);
   const steps = nextSteps(problem);
   const isAdvised = !steps.length || (problem.attention === "needs-you" && problem.advice && !problem.nextAtSeconds);
+  const text = isAdvised ? adviceOnce(problem, given) : "";
+  const isLong = text.length > SHORT_ADVICE;
   return h(
     "li",
-    { class: "problem", key: problem.id },
+    { class: isLong ? "problem long-advice" : "problem", key: problem.id },
     icon(problem.attention, ATTENTION_LABELS[problem.attention]),
     subject(problem),
     cause(problem),
     h("div", { class: "problem-age dim" }, problem.sinceSeconds > 0 && ["for ", since(problem.sinceSeconds)]),
-    h("div", { class: "problem-next" }, isAdvised ? advice(problem, Boolean(button)) : steps),
+    h("div", { class: "problem-next" }, isAdvised ? advice(text, problem.command, Boolean(button)) : steps),
     h("div", { class: "problem-actions" }, logsLink(problem), button),
   );
 }
@@ -49,7 +57,7 @@ function resolvedRow(problem, resolvedSeconds) {
     { class: "problem resolved", key: problem.id },
     icon("ok"),
     subject(problem),
-    h("div", { class: "problem-cause" }, h("p", null, `Resolved: ${localTimes(problem.cause)}`)),
+    h("div", { class: "problem-cause" }, h("p", null, message(`Resolved: ${problem.cause}`))),
     h("div", { class: "problem-age" }, since(resolvedSeconds, " ago")),
   );
 }
@@ -80,7 +88,7 @@ function cause(problem) {
   return h(
     "div",
     { class: "problem-cause" },
-    h("p", null, capitalized(localTimes(problem.cause)), places),
+    h("p", null, message(capitalized(problem.cause)), places),
     problem.error && h("code", { title: problem.error }, problem.error),
     affected && h("p", null, affected),
     progress && h("p", { class: "dim" }, progress),
@@ -101,11 +109,18 @@ function nameList(label, ids, draw) {
   return ids.length > 0 && h("span", { class: "dim" }, label, names, more > 0 && ` and ${more} more`);
 }
 
-/** @param {ProblemView} problem @param {boolean} hasButton */
-function advice(problem, hasButton) {
+/** @param {ProblemView} problem @param {Map<string, string>} given */
+function adviceOnce({ advice: text, name }, given) {
+  if (text && given.has(text)) return `Same advice as for ${given.get(text)}.`;
+  given.set(text, name);
+  return text;
+}
+
+/** @param {string} text @param {string} command @param {boolean} hasButton */
+function advice(text, command, hasButton) {
   return [
-    problem.advice && h("p", null, message(capitalized(problem.advice))),
-    !hasButton && problem.command && !READS_ONLY.test(problem.command) && h("code", null, problem.command),
+    text && h("p", null, message(capitalized(text))),
+    !hasButton && command && !READS_ONLY.test(command) && h("code", null, command),
   ];
 }
 

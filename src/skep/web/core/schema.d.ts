@@ -187,6 +187,7 @@ export interface DescriptionView {
   previousBuild: string;
   schedule: ScheduleView | null;
   url: UrlView | null;
+  urls: Array<UrlView>;
   commit: string;
   volumes: Array<VolumeView>;
 }
@@ -397,6 +398,7 @@ export interface KeyView {
   previousBuild: string;
   schedule: ScheduleView | null;
   url: UrlView | null;
+  urls: Array<UrlView>;
   commit: string;
 }
 
@@ -985,6 +987,7 @@ export interface Session {
   version: string;
   shared: boolean;
   servers: Array<string>;
+  installation: string;
 }
 
 export interface SetView {
@@ -1221,6 +1224,7 @@ export interface StackServiceView {
   replicas: Array<MemberView>;
   build: string;
   previousBuild: string;
+  url: UrlView | null;
 }
 
 export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "abort" | "clean" | "done";

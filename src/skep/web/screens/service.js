@@ -5,7 +5,6 @@ import { counted } from "../core/format.js";
 import { builds, describeReplicas, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
-import { urlLine } from "../core/urls.js";
 import { Description } from "./details/description.js";
 import { Pager, portList } from "./details/lists.js";
 import { replicaTable } from "./details/replicas.js";
@@ -55,9 +54,8 @@ export function render(name, signal) {
           build && ["build ", h("code", null, build)],
           schedule ? "on a schedule" : mode,
           cluster && `cluster ${cluster}`,
-          service.url && urlLine(service.url),
         ],
-        status: objectPanel(description, { ...summary, cluster, events }),
+        status: objectPanel(description, { ...summary, cluster, events }, [service]),
         main: [!hidesConsole && table.draw(replicas, states), runs.draw(Boolean(schedule))],
         hidesConsole,
         side: [

@@ -3,13 +3,12 @@
 import { h } from "../core/dom.js";
 import { byName, counted } from "../core/format.js";
 import { message } from "../core/messages.js";
-import { builds, readyCount } from "../core/parts.js";
+import { builds, outageSign, readyCount } from "../core/parts.js";
 import { RESOURCES, useCell } from "../core/resources.js";
 import { href } from "../core/router.js";
 import { scheduleLine } from "../core/runs.js";
 import { commitCode, commitLink, hasSource, syncBadge } from "../core/source.js";
 import { store } from "../core/store.js";
-import { urlLine } from "../core/urls.js";
 import { Description, Resource } from "./details/description.js";
 import { Pager, portList, properties, section, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
@@ -45,7 +44,7 @@ const SERVICES = {
   ],
   key: (row) => row.id,
   text: (row) => [row.id, row.service?.image, row.member?.life].join(" "),
-  isHealthy: (row) => Boolean(row.service) && !store.attentionOf("workload", row.id),
+  isHealthy: (row) => Boolean(row.service) && !store.attentionOf("workload", row.id) && !outageSign([row.service]),
   empty: "This stack has no services.",
 };
 
@@ -93,11 +92,10 @@ export function render(name, signal) {
         breadcrumbs: [{ label: name }],
         badge: readyCount("stack", name),
         facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`, commitLink(name)],
-        status: objectPanel(description, { ...readiness(count, "service"), cluster, events }),
+        status: objectPanel(description, { ...readiness(count, "service"), cluster, events }, store.servicesOf(name)),
         main: table.draw(rows),
         side: [
           sourceSection(name, source.value),
-          urlList(rows),
           stackBackups(member, member?.policy),
           volumeList(view?.volumes, pagers.volumes),
           portList(ports(published.value ?? []), pagers.ports),
@@ -134,12 +132,6 @@ function sourceSection(name, source) {
   return section("Source", null, properties({ Commit: commit, State: syncBadge(stack), Detail: stack.detail }));
 }
 
-/** @param {Row[]} rows */
-function urlList(rows) {
-  const items = rows.flatMap(({ service }) => (service?.url ? [h("li", null, urlLine(service.url))] : []));
-  return items.length > 0 && section("URLs", null, h("ul", { class: "port-list" }, items));
-}
-
 /** @param {StackServiceView[]} services */
 function ports(services) {
   return services.flatMap(({ name, endpoints }) =>
@@ -149,7 +141,7 @@ function ports(services) {
 
 /** @param {Row} row */
 function nameLink({ id, name, service }) {
-  return service ? h("a", { class: "row", href: href("service", id) }, name) : name;
+  return service ? [outageSign([service]), h("a", { class: "row", href: href("service", id) }, name)] : name;
 }
 
 /** The next column says that a service is stopped. @param {Row} row */

@@ -3,6 +3,8 @@
 import { otherTargetButton } from "../../actions/buttons.js";
 import { mayChange } from "../../actions/target.js";
 import { h, icon } from "../../core/dom.js";
+import { domainIcon, domainPanel } from "../../core/domain-panel.js";
+import { deadDomains, domainsOf, outageText } from "../../core/domains.js";
 import { capitalized, counted } from "../../core/format.js";
 import { message } from "../../core/messages.js";
 import { ATTENTION_LABELS, hasScreen, link } from "../../core/parts.js";
@@ -12,7 +14,7 @@ import { countdown, since } from "../../core/time.js";
 import { timeline } from "./events.js";
 
 /** @import { Child } from "../../core/dom.js" */
-/** @import { Condition, Event, KeyView, ProblemView } from "../../core/schema.js" */
+/** @import { Condition, Event, KeyView, ProblemView, ServiceSummary } from "../../core/schema.js" */
 /** @import { Description } from "./description.js" */
 /** @import { Step } from "./events.js" */
 
@@ -55,18 +57,27 @@ function isHandled({ attention, advice, error }) {
 }
 
 /**
- * The panel of a workload, stack or group.
+ * The panel of a workload, stack or group, below the domains of its services.
  * @param {Description} description
  * @param {Omit<Status, "kind" | "id" | "problems">} status
+ * @param {ServiceSummary[]} [services]
  */
-export function objectPanel({ kind, name, status: { value: view, error } }, status) {
+export function objectPanel({ kind, name, status: { value: view, error } }, status, services = []) {
   const problems = [...new Set([...store.problemsOf(kind, name), ...(kind === "workload" ? stackStop(name) : [])])];
   const details = [
     view && [remarks(view.conditions, problems), pendingWork(view, problems), conditions(view.conditions)],
     error && store.online && note("error", `Cannot load the current conditions: ${error}`),
   ];
   const deletion = view?.removed ? { summary: "Being deleted", isReady: false } : {};
-  return statusPanel({ ...status, ...deletion, kind, id: name, problems, details });
+  const domains = domainsOf(services);
+  const dead = deadDomains(services);
+  const outage = dead.length ? { sign: domainIcon(dead[0]), summary: [outageText(dead), ". ", status.summary] } : {};
+  const given = new Set(domains.map(({ advice }) => advice));
+  const shortened = problems.map((problem) => (given.has(problem.advice) ? { ...problem, advice: "" } : problem));
+  return [
+    domainPanel(domains),
+    statusPanel({ ...status, ...outage, ...deletion, kind, id: name, problems: shortened, details }),
+  ];
 }
 
 /** A stack that is stopped as a whole has one problem for all its services. @param {string} service */

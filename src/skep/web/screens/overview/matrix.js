@@ -2,7 +2,7 @@
 
 import { h, keep, patch } from "../../core/dom.js";
 import { imageTag } from "../../core/format.js";
-import { builds, link, nameInStack, readyCount } from "../../core/parts.js";
+import { builds, link, nameInStack, outageSign, readyCount } from "../../core/parts.js";
 import { RESOURCES, useCell } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { scheduleLine } from "../../core/runs.js";
@@ -125,7 +125,15 @@ export class Matrix {
     const remark = stackRemark(services);
     const commit = h("span", { class: "wide-only" }, " ", commitLink(stack));
     const name = stack ? link("stack", stack, { class: this.#search.isActive ? null : "row" }) : "Workloads";
-    const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark), commit);
+    const title = h(
+      "th",
+      { scope: "rowgroup", colspan: 3 },
+      outageSign(services),
+      name,
+      " ",
+      h("span", { class: "dim" }, remark),
+      commit,
+    );
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
     return h("tr", { class: "stack-row" }, title, cells, h("td", null));
   }
@@ -142,7 +150,12 @@ export class Matrix {
     row.className = isNotable(service) ? "notable" : "";
     patch(
       row,
-      h("th", { scope: "row" }, h("a", { class: "row", href: href("service", id), title: id }, nameInStack(service))),
+      h(
+        "th",
+        { scope: "row" },
+        outageSign([service]),
+        h("a", { class: "row", href: href("service", id), title: id }, nameInStack(service)),
+      ),
       h(
         "td",
         { class: "image dim cut-at-start", title },

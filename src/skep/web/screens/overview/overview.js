@@ -1,11 +1,14 @@
-// The first screen: the verdict, the problems, the replicas on each node, and the latest events.
+// The first screen: the verdict, the domains, the problems, the replicas on each node, and the latest events.
 
 import { mayChange } from "../../actions/target.js";
 import { h, keep, patch } from "../../core/dom.js";
+import { domainPanel } from "../../core/domain-panel.js";
+import { domainsOf } from "../../core/domains.js";
 import { findField, focusRow } from "../../core/input.js";
 import { STATE_LABELS, stateSquare } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 import { Fleet } from "./fleet.js";
+import { Excerpt } from "./list-controls.js";
 import { Matrix } from "./matrix.js";
 import { ProblemList } from "./problem-list.js";
 import { recentEvents } from "./recent-events.js";
@@ -16,6 +19,7 @@ import { unmanagedStacks } from "./unmanaged.js";
 /** @import { Change } from '../../core/store.js' */
 
 const MATRIX_NODES_MAX = 24;
+const DOMAINS_AT_ONCE = matchMedia("(max-width: 700px)").matches ? 5 : 12;
 
 /** @param {string} _argument @param {AbortSignal} signal */
 export function render(_argument, signal) {
@@ -36,6 +40,8 @@ function leaveFindField(event) {
 
 class OverviewScreen {
   #summary = h("div", { class: "summary" });
+  #domains = h("div", null);
+  #domainExcerpt = new Excerpt("domains", DOMAINS_AT_ONCE, () => this.draw());
   #problems = new ProblemList();
   #notice = h("div", { role: "status" });
   #placement = h("section", { class: "placement", "aria-label": "Services and nodes" });
@@ -44,7 +50,16 @@ class OverviewScreen {
   /** Unmanaged stacks come first if there is no service to show, and otherwise last. */
   #first = h("div", null);
   #last = keep(h("div", null));
-  element = h("div", null, this.#summary, this.#problems.element, this.#first, this.#notice, this.#columns);
+  element = h(
+    "div",
+    null,
+    this.#summary,
+    this.#domains,
+    this.#problems.element,
+    this.#first,
+    this.#notice,
+    this.#columns,
+  );
   /** @type {Matrix | Fleet | undefined} */
   #view;
 
@@ -60,8 +75,11 @@ class OverviewScreen {
     const search = new Search(findField.value);
     // Any change can add or remove search results.
     const changedParts = search.isActive ? undefined : change;
-    patch(this.#summary, summary());
-    this.#problems.draw(search, changedParts);
+    const domains = domainsOf(store.services.values());
+    const found = domains.filter(({ service }) => search.hasService(service));
+    patch(this.#summary, summary(domains));
+    patch(this.#domains, domainPanel(found, this.#domainExcerpt.of(found)));
+    this.#problems.draw(search, found, changedParts);
     const unmanaged = unmanagedStacks(search.text);
     const isFirst = !store.services.size || search.hasNoResults;
     patch(this.#first, isFirst && unmanaged);

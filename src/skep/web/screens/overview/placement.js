@@ -1,6 +1,7 @@
 // The parts that the matrix and the tiles share: the order of services and nodes, and the squares of replicas.
 
 import { h } from "../../core/dom.js";
+import { deadDomains } from "../../core/domains.js";
 import { sortedBy } from "../../core/format.js";
 import { byState, describeReplicas, replicaSquare, stateSquare } from "../../core/parts.js";
 import { store } from "../../core/store.js";
@@ -30,7 +31,8 @@ export function nameClass({ name, group }) {
 
 /** @param {ServiceSummary} service */
 export function isNotable(service) {
-  return service.ready < service.desired || store.problemsOf("workload", service.id).length > 0;
+  const hasProblem = store.problemsOf("workload", service.id).length > 0;
+  return service.ready < service.desired || hasProblem || deadDomains([service]).length > 0;
 }
 
 /**

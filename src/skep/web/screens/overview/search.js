@@ -1,5 +1,6 @@
 // Matches the words in the find field. `wkr-2 shop` finds the replicas of the shop on wkr-2.
 
+import { domainsOf } from "../../core/domains.js";
 import { filterWords } from "../../core/format.js";
 import { nodeStatus } from "../../core/parts.js";
 import { store } from "../../core/store.js";
@@ -33,8 +34,9 @@ export class Search {
       this.#nodeTexts.set(node.id, text);
       if (this.#words.every((word) => text.includes(word))) this.#nodes.add(node.id);
     }
-    for (const { id, image } of store.services.values()) {
-      const missing = this.#wordsNotIn(`${id} ${image}`);
+    for (const service of store.services.values()) {
+      const { id, image } = service;
+      const missing = this.#wordsNotIn([id, image, ...domainsOf([service]).map(({ name }) => name)].join(" "));
       this.#missingWords.set(id, missing);
       if (!missing.length) this.#services.add(id);
     }

@@ -2,7 +2,7 @@
 
 import { h, patch } from "../../core/dom.js";
 import { byName } from "../../core/format.js";
-import { link, readyCount } from "../../core/parts.js";
+import { link, outageSign, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { Excerpt } from "./list-controls.js";
@@ -64,7 +64,7 @@ export class ServiceList {
   /** @param {string} kind @param {string} id */
   #drawCount(kind, id) {
     const place = this.#counts.get(`${kind}/${id}`);
-    if (place) patch(place, readyCount(kind, id));
+    if (place) patch(place, count(kind, id));
   }
 
   /** Services of stacks are listed by name only in the results of a search. */
@@ -96,6 +96,12 @@ export class ServiceList {
   }
 }
 
+/** @param {string} kind @param {string} id */
+function count(kind, id) {
+  const services = kind === "stack" ? store.servicesOf(id) : kind === "workload" ? [store.services.get(id)] : [];
+  return [outageSign(services), readyCount(kind, id)];
+}
+
 /** The stack of a service. Notable workloads come first in an excerpt. @param {ServiceSummary | undefined} service */
 function placeOf(service) {
   return service && (service.stack || (isNotable(service) ? "/notable" : ""));
@@ -105,7 +111,7 @@ function placeOf(service) {
 function list(title, kind, ids, more) {
   const rows = ids.map((id) => {
     const props = { key: `${kind}/${id}`, "data-href": href(kind, id) };
-    return h("li", props, link(kind, id, { class: "row", title: id }), h("span", null, readyCount(kind, id)));
+    return h("li", props, link(kind, id, { class: "row", title: id }), h("span", null, count(kind, id)));
   });
   return rows.length > 0 && h("div", { key: kind }, h("h2", null, title), h("ul", null, rows), more);
 }

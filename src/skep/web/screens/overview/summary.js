@@ -1,16 +1,22 @@
 // The verdict in one sentence, and the totals of replicas, nodes and Raft members.
 
 import { h } from "../../core/dom.js";
+import { domainVerdict } from "../../core/domains.js";
 import { counted, sum } from "../../core/format.js";
 import { store } from "../../core/store.js";
 
 /** @import { Child } from '../../core/dom.js' */
+/** @import { Domain } from '../../core/domains.js' */
 /** @import { ServiceSummary } from '../../core/schema.js' */
 
-export function summary() {
+/** With domains, the verdict on them comes first. @param {Domain[]} domains */
+export function summary(domains) {
   const services = [...store.services.values()];
   const totals = [replicaTotal(services), nodeTotal(), raftTotal()].filter(Boolean);
-  return [h("h1", null, verdictWithStops(services)), totals.length > 0 && h("dl", { class: "totals" }, totals)];
+  const verdicts = domains.length
+    ? [h("h1", null, domainVerdict(domains)), h("p", { class: "services-verdict" }, verdictWithStops(services))]
+    : h("h1", null, verdictWithStops(services));
+  return [verdicts, totals.length > 0 && h("dl", { class: "totals" }, totals)];
 }
 
 /** The same sentence as in `skep top`. @param {ServiceSummary[]} all */

@@ -1,0 +1,147 @@
+// The domains of services, and the words for their states. `cli/domain_lines.py` has the same words for a terminal.
+
+import { sortedBy } from "./format.js";
+
+/** @import { DomainView, ProblemView, ProxyView, ServiceSummary, UrlState, UrlView } from "./schema.js" */
+
+/** @typedef {DomainView & {service: string, href: string}} Domain */
+/** @typedef {{label: string, text: string, names: string[]}} Note `names` is empty if it holds for all in trouble. */
+
+/** @type {Record<UrlState, string>} Worst first. */
+const RESULTS = {
+  failing: "does not answer",
+  halted: "is down during a backup, restore or move",
+  stopped: "is down while a service is stopped",
+  paused: "is not probed until the site is resumed",
+  unknown: "is not probed yet",
+  answering: "answers",
+};
+const NOTE_LABELS = ["Cause", "Proxy", "DNS", "To do"];
+
+/** The domains of these services, the worst first. @param {Iterable<ServiceSummary | undefined>} services */
+export function domainsOf(services) {
+  const found = [...services].flatMap((service) => (service?.url ? ownDomains(service.url) : []));
+  const byName = Map.groupBy(found, ({ name }) => name);
+  // Services that share a host are told apart by their paths.
+  const named = found.map((one) => (byName.get(one.name)?.length === 1 ? one : { ...one, name: address(one.href) }));
+  const ranks = Object.keys(RESULTS);
+  return sortedBy(named, (one) => `${ranks.indexOf(one.state)} ${isWell(one) ? "b" : "a"} ${one.name}`);
+}
+
+/** An older leader reports only the URL. @param {UrlView} view @returns {Domain[]} */
+function ownDomains({ service, url, state, detail, advice, domains }) {
+  const [host] = address(url).split("/");
+  /** @type {DomainView} */
+  const ofUrl = {
+    name: host,
+    state,
+    detail,
+    advice,
+    cause: "",
+    proxies: [],
+    throughDns: "unknown",
+    hasAnswered: false,
+  };
+  return (domains?.length ? domains : [ofUrl]).map((domain) => {
+    const isOnlyUrl = !domain.proxies.length && host.toLowerCase().startsWith(domain.name.toLowerCase());
+    const href = isOnlyUrl ? url : `https://${domain.name}/`;
+    return { ...domain, service, href, state: isMisdirected(domain) ? "failing" : domain.state };
+  });
+}
+
+/** A URL without its scheme and its last slash. @param {string} url */
+function address(url) {
+  return url.replace(/^\w+:\/\/|\/$/g, "");
+}
+
+/** @param {DomainView} domain */
+function workingProxies({ proxies }) {
+  return proxies.filter((proxy) => proxy.answers);
+}
+
+/** Whether a proxy works, but DNS does not lead to it. @param {DomainView} domain */
+function isMisdirected(domain) {
+  return domain.throughDns === "failing" && workingProxies(domain).length > 0;
+}
+
+/** Whether visitors get no answer. @param {DomainView} domain */
+export function isDown({ state }) {
+  return state === "failing" || state === "halted" || state === "stopped";
+}
+
+/** Whether it answers in every way that skep probes. @param {DomainView} domain */
+export function isWell({ state, proxies, throughDns }) {
+  return state === "answering" && proxies.every((proxy) => proxy.answers && throughDns === "answering");
+}
+
+/** The dead domains of the services that should serve them. @param {(ServiceSummary | undefined)[]} services */
+export function deadDomains(services) {
+  return domainsOf(services.filter((service) => service?.url && service.desired > 0)).filter(isDown);
+}
+
+/**
+ * Whether a domain is still down that an ended problem may have affected. That problem is not shown as resolved.
+ * @param {ProblemView} problem
+ * @param {Domain[]} domains
+ */
+export function isPremature({ kind, services }, domains) {
+  const isWide = kind === "node" || kind === "cluster";
+  return domains.some(({ state, service }) => state === "failing" && (isWide || services.includes(service)));
+}
+
+/** The rest of a sentence that begins with the domain's name. @param {DomainView} domain */
+export function domainResult(domain) {
+  const { state, detail, proxies, throughDns } = domain;
+  const noun = proxies.length === 1 ? "proxy" : "proxies";
+  const through = `through ${workingProxies(domain).length} of ${proxies.length} ${noun}`;
+  if (isMisdirected(domain)) return `does not answer through DNS, but ${through}`;
+  if (state !== "answering") return isDown(domain) && detail ? `${RESULTS[state]}: ${detail}` : RESULTS[state];
+  if (!proxies.length) return "answers";
+  if (!workingProxies(domain).length) return `answers through DNS, but ${through}`;
+  return `answers ${through}${throughDns === "answering" ? "" : ", not yet through DNS"}`;
+}
+
+/** One sentence that tells the worst state. @param {Domain[]} domains At least one, the worst first. */
+export function domainVerdict(domains) {
+  const [worst] = domains;
+  if (domains.length === 1) return `${worst.name} ${RESULTS[worst.state]}`;
+  if (worst.state === "answering") return `All ${domains.length} domains answer`;
+  const down = domains.filter(isDown).length;
+  if (down) return `${down} of ${domains.length} domains ${down === 1 ? "does" : "do"} not answer`;
+  return `${domains.filter(({ state }) => state !== "answering").length} of ${domains.length} domains are not probed`;
+}
+
+/** `shop.example.org does not answer`, or `3 domains do not answer`. @param {Domain[]} dead At least one. */
+export function outageText(dead) {
+  return dead.length === 1 ? domainVerdict(dead) : `${dead.length} domains do not answer`;
+}
+
+/** The causes, proxies and advice, each once. @param {Domain[]} domains */
+export function domainNotes(domains) {
+  const troubled = domains.filter((domain) => isDown(domain) || ownNotes(domain).length > 0);
+  const notes = troubled.flatMap((domain) => ownNotes(domain).map((note) => ({ ...note, name: domain.name })));
+  /** @type {Note[]} */
+  const shared = Array.from(Map.groupBy(notes, ({ label, text }) => `${label} ${text}`).values(), (same) => {
+    const names = same.length === troubled.length ? [] : same.map(({ name }) => name);
+    return { label: same[0].label, text: same[0].text, names };
+  });
+  return shared.sort((a, b) => NOTE_LABELS.indexOf(a.label) - NOTE_LABELS.indexOf(b.label));
+}
+
+/** If no proxy works, the domain's own result says enough about them. @param {Domain} domain */
+function ownNotes(domain) {
+  /** @param {ProxyView} proxy */
+  const host = ({ node, address }) => `${node} (${address})`;
+  const working = workingProxies(domain);
+  const silent = working.length ? domain.proxies.filter((proxy) => !proxy.answers) : [];
+  const dns = `leads to no working proxy. These hosts have one: ${working.map(host).join(", ")}`;
+  return [
+    { label: "Cause", text: domain.cause },
+    ...silent.map((one) => ({
+      label: "Proxy",
+      text: [`no answer through ${host(one)}`, one.detail].filter(Boolean).join(": "),
+    })),
+    { label: "DNS", text: isMisdirected(domain) ? dns : "" },
+    { label: "To do", text: domain.advice },
+  ].filter(({ text }) => text);
+}

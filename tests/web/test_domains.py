@@ -1,0 +1,83 @@
+"""The domains on the first screen, and the name of the installation, in a real browser."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from skep.model.urls import DomainView, UrlState
+from skep.planner.explain.server_problems import pause_problem
+from tests.cli.top.domains import advised, answering, misdirected, with_domains
+from tests.cli.top.overviews import NOW_S, PROBLEMS, healthy
+from tests.web.browser import checked_page, visit
+from tests.web.looks import assert_usable_in_all_looks
+from tests.web.scripted import ScriptedSite, scripted_site
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def scripted(tmp_path: Path) -> Iterator[ScriptedSite]:
+    with scripted_site(tmp_path, healthy()) as site:
+        site.name_installation("home")
+        yield site
+
+
+@pytest.fixture
+def page(browser: Browser, scripted: ScriptedSite) -> Iterator[Page]:
+    with checked_page(browser) as page:
+        visit(page, scripted.link())
+        yield page
+
+
+def test_the_page_begins_with_links_to_the_domains(page: Page, scripted: ScriptedSite) -> None:
+    expect(page.locator(".domains")).to_have_count(0)
+    scripted.show(with_domains(answering("shop.test"), answering("blog.test")))
+    expect(page.locator("h1")).to_have_text("All 2 domains answer")
+    expect(page.get_by_role("link", name="shop.test")).to_have_attribute("href", "https://shop.test/")
+    expect(page.locator(".domain-result")).to_have_text(["answers through 3 of 3 proxies"] * 2)
+    page.locator("#find").fill("blog.t")
+    expect(page.locator(".domain-name")).to_have_text(["blog.test"])
+    expect(page.locator(".matrix [data-href] .row")).to_have_text(["checkout"])
+
+
+def test_dead_domains_come_first_and_each_advice_stands_once(page: Page, scripted: ScriptedSite) -> None:
+    others = (answering(f"app{number}.test") for number in range(28))
+    problems = (advised("api"), advised("files", "Look at the logs."), advised("web", "Look at the logs."))
+    scripted.show(replace(with_domains(misdirected("x.test"), misdirected("y.test"), *others), problems=problems))
+    expect(page.locator("h1")).to_have_text("2 of 30 domains do not answer")
+    expect(page.locator(".domain-name").first).to_have_text("x.test")
+    expect(page.locator(".matrix tr:has(.outage-sign) .row")).to_have_text(["api", "checkout"])
+    expect(page).to_have_title("(3) home · 2 domains do not answer · skep")
+    text = page.locator("main").inner_text()
+    for once in ("Check DNS, the firewall", "Look at the logs.", "node mgr-1 is down", "mgr-2 (10.0.0.2)"):
+        assert text.count(once) == 1
+    assert_usable_in_all_looks(page)
+
+
+def test_a_node_is_not_resolved_while_a_domain_is_down(page: Page, scripted: ScriptedSite) -> None:
+    outage = with_domains(misdirected("shop.test"))
+    scripted.show(replace(outage, problems=(PROBLEMS[1],)))
+    expect(page.locator(".problem")).to_have_count(1)
+    scripted.show(outage)
+    scripted.wait_until_shown(page)
+    assert "Resolved" not in (page.locator("body").text_content() or "")
+
+
+def test_the_text_of_a_reply_stays_text(page: Page, scripted: ScriptedSite) -> None:
+    markup = "<img src=x>"
+    scripted.show(with_domains(DomainView("shop.test", UrlState.FAILING, markup, cause=markup, advice=markup)))
+    expect(page.locator(".domain-result")).to_have_text(f"does not answer: {markup}")
+    expect(page.locator("main img")).to_have_count(0)
+
+
+def test_the_top_bar_and_the_title_name_the_installation_and_a_rehearsal(page: Page, scripted: ScriptedSite) -> None:
+    expect(page.locator("#breadcrumbs")).to_have_text("home")
+    expect(page).to_have_title("home · skep")
+    expect(page.locator("#rehearsal")).to_be_hidden()
+    scripted.update(problems=(pause_problem("skep", NOW_S),))
+    expect(page.locator("#rehearsal")).to_be_visible()
+    expect(page).to_have_title("(1) Rehearsal or rebuild of home · skep")
+    assert_usable_in_all_looks(page)
