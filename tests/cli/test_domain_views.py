@@ -109,7 +109,7 @@ def test_top_begins_with_the_domains_and_resolves_no_node_while_one_is_down():
     text = "\n".join(map(text_of, complete_frame(state, 250)))
     assert text.startswith("1 of 2 domains does not answer. All 6 services")
     assert "✓ b.test" in text
-    assert text.count("Check DNS") == 1
+    assert text.count("leads to no working proxy") == 1
     assert "resolved" not in text
 
 

@@ -52,7 +52,7 @@ def test_dead_domains_come_first_and_each_advice_stands_once(page: Page, scripte
     expect(page.locator(".matrix tr:has(.outage-sign) .row")).to_have_text(["api", "checkout"])
     expect(page).to_have_title("(3) home · 2 domains do not answer · skep")
     text = page.locator("main").inner_text()
-    for once in ("Check DNS, the firewall", "Look at the logs.", "node mgr-1 is down", "mgr-2 (10.0.0.2)"):
+    for once in ("leads to no working proxy", "Look at the logs.", "node mgr-1 is down", "mgr-2 (10.0.0.2)"):
         assert text.count(once) == 1
     assert_usable_in_all_looks(page)
 

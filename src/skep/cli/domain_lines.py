@@ -104,7 +104,8 @@ def _address(url: str) -> str:
 
 def domains(views: Iterable[View]) -> list[Domain]:
     """The domains of these workloads and stacks, the worst first. A shared host is shown with each URL's path."""
-    urls = {url["service"]: url for view in views for url in (view.get("url"), *view.get("urls", ())) if url}
+    listed = (url for view in views for url in (view.get("url"), *view.get("urls", ())) if url)
+    urls = {(url["service"], url["url"]): url for url in listed}  # a stack repeats those of its services
     found = [domain for url in urls.values() for domain in domains_of(url)]
     uses = Counter(domain.name for domain in found)
     named = [_with_path(domain) if uses[domain.name] > 1 else domain for domain in found]
@@ -198,7 +199,7 @@ def _notes(domain: Domain) -> Iterator[tuple[str, str]]:
     for proxy in domain.proxies if domain.working else ():
         if not proxy["answers"]:
             yield "Proxy", ": ".join(filter(None, (f"no answer through {_host(proxy)}", proxy["detail"])))
-    if domain.is_misdirected:
+    if domain.is_misdirected and not domain.advice:  # the server's advice names the hosts too
         yield "DNS", f"leads to no working proxy. These hosts have one: {', '.join(map(_host, domain.working))}"
     if domain.advice:
         yield "To do", domain.advice

@@ -315,7 +315,7 @@ def test_a_search_matches_part_of_an_id(query: str, found: bool) -> None:
 
 
 @pytest.mark.parametrize("workers", [2, 37])
-def test_a_url_stands_below_its_service(workers: int) -> None:
+def test_a_dead_url_stands_at_the_top_and_below_its_service(workers: int) -> None:
     url = UrlView("api", "http://a.io", UrlState.FAILING, "HTTP 502")
     text = User(replace(healthy(workers), services=(replace(service("api", 6), url=url),)), 120, 40).text
-    assert text.index("api") < text.index("http://a.io") < text.index("502")
+    assert text.index("a.io does not answer: HTTP 502") < text.rindex("api") < text.rindex("a.io")

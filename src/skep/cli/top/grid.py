@@ -90,7 +90,7 @@ class Grid:
         first = spread(line, [ready_count(self._overview, subject)], self.label_width)
         return [first, *([("", "  "), *more] for more in rest)]
 
-    def _url(self, service: Item, width: int) -> list[Line]:
+    def _outage(self, service: Item, width: int) -> list[Line]:
         """The service's domains that are down. The head of the screen lists the others."""
         if not (outage := outage_text(service)):
             return []
@@ -145,7 +145,7 @@ class Matrix(Grid):
             by_node[replica["node"]].append(replica)
         columns = [glyphs(by_node[id], self._column) or [[(GREY, "·")]] for id in self.search.nodes]
         lines = self._row(self._label(service, selected), columns)
-        return self._heading(row) + lines + self._unplaced(replicas, self.width) + self._url(service, self.width)
+        return self._heading(row) + lines + self._unplaced(replicas, self.width) + self._outage(service, self.width)
 
     def draw_nodes(self, row: int, selected: str, brief: bool = False) -> list[Line]:
         """The head of the matrix. If `brief`, only the names."""
@@ -214,7 +214,7 @@ class Fleet(Grid):
             + self._label(service, selected)
             + below
             + unplaced
-            + self._url(service, self.label_width)
+            + self._outage(service, self.label_width)
         )
 
     def draw_nodes(self, row: int, selected: str, highlight: str = "") -> list[Line]:

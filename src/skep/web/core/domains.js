@@ -141,7 +141,8 @@ function ownNotes(domain) {
       label: "Proxy",
       text: [`no answer through ${host(one)}`, one.detail].filter(Boolean).join(": "),
     })),
-    { label: "DNS", text: isMisdirected(domain) ? dns : "" },
+    // The server's advice names the hosts too.
+    { label: "DNS", text: isMisdirected(domain) && !domain.advice ? dns : "" },
     { label: "To do", text: domain.advice },
   ].filter(({ text }) => text);
 }
