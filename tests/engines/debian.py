@@ -68,6 +68,17 @@ def debian() -> Debian:
     return Debian(folder / "disk.tar", folder / "apt")
 
 
+def repository(*packages: str) -> Path:
+    """A further apt repository for that server, with packages that few tests need. Built at the first use."""
+    script = _FILL_REPOSITORY.replace(OFFERED, " ".join(packages))
+
+    def build(folder: Path) -> None:
+        (folder / "apt").mkdir()
+        _mmdebstrap(*_OPTIONS, RELEASE, os.devnull, FOLDER=str(folder), FILL_REPOSITORY=script, CONFIGURE=":")
+
+    return cached(f"apt-{packages[0]}", (RELEASE, _OPTIONS, script), build) / "apt"
+
+
 def engine_programs(folder: Path) -> Path:
     """Unpack that Debian's dockerd and containerd into `folder`, and return it. They run on this host too."""
     for package in ("docker.io", "containerd"):
