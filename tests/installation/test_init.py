@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.installation.folder import Folder
-from skep.installation.proxy_stack import PROXY_FILE
+from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.scaffold import login_text
 from skep.installation.secrets import STORE_KEY, Secrets, key_path
 from skep.installation.server_settings import read_settings
@@ -38,15 +38,33 @@ def init(line: str) -> Result:
 
 
 def test_init_writes_the_folder_and_a_private_key_outside() -> None:
-    result = init("prod root@alias --https ops@example.org")
+    result = init("prod root@alias --https ops@mail.example.org")
     assert (result.code, result.err) == (0, "")
     folder = Folder.open("prod")
     assert [(host.address, login_text(host.target)) for host in folder.hosts()] == [("192.0.2.11", "root@alias")]
-    assert "ops@example.org" in (folder.path / PROXY_FILE).read_text()
+    assert "ops@mail.example.org" in (folder.path / PROXY_FILE).read_text()
     key = key_path(folder.marker, os.environ)
     assert (key.stat().st_mode & 0o77, f"{key}\nKeep a copy" in result.out) == (0, True)
     public = b"".join(filter(None, contents(folder.path).values())) + result.out.encode()
     assert (b"AGE-SECRET" in public, Secrets.unlock(folder).get(STORE_KEY) in public) == (False, False)
+
+
+@pytest.mark.parametrize("domain", ["example.org", "Example.COM", "example.test", "nas.lan", "192.0.2.1"])
+def test_an_address_that_lets_encrypt_refuses_gets_a_warning(domain: str) -> None:
+    result = init(f"prod root@alias --https ops@{domain}")
+    assert (result.code, f"refuses addresses at {domain.lower()}. Put your" in result.err) == (0, True)
+
+
+def test_https_alone_prints_the_proxys_file_and_writes_nothing() -> None:
+    result = init("--https ops@mail.example.org")
+    assert (result.code, result.out, result.err) == (0, proxy_stack("ops@mail.example.org"), "")
+    assert (init("--https YOUR_EMAIL").code, contents(Path())) == (1, {})
+
+
+@pytest.mark.parametrize("line", ["", "prod", "prod --https ops@example.org", "--name prod --https ops@example.org"])
+def test_missing_hosts_are_an_error_of_usage(line: str) -> None:
+    result = init(line)
+    assert (result.code, result.out, "Missing argument" in result.err) == (2, "", True)
 
 
 @pytest.mark.parametrize(

@@ -532,8 +532,8 @@ COMMANDS = (
         "init",
         "init:init",
         [
-            argument("path", metavar="FOLDER", completes="file"),
-            argument("logins", metavar="USER@HOST[=ADDRESS]…", many=True),
+            argument("path", metavar="FOLDER", completes="file", unless="email"),
+            argument("logins", metavar="USER@HOST[=ADDRESS]…", many=True, unless="email"),
             option("email", "--https", metavar="EMAIL", help="Add a Traefik stack, with this Let's Encrypt account."),
             option("name", "--name", metavar="NAME", help="Name of the cluster. [default: the folder's name]"),
             option("managers", "--managers", metavar="N", convert=count, help="Make the first N hosts managers."),

@@ -1,12 +1,28 @@
 """The Traefik stack that `skep init --https` writes. From then on, the file is the user's."""
 
 import json
+import re
 
 PROXY_FILE = "stacks/proxy/compose.yaml"
 DNS_ADVICE = (
     "Each manager will run a proxy. Point your DNS names at one of them, or at an address that moves between them: "
     "see docs/domains.md."
 )
+
+_EXAMPLE_DOMAINS = ("example.com", "example.net", "example.org")
+_PRIVATE_ENDINGS = (
+    "corp",
+    "example",
+    "home",
+    "internal",
+    "invalid",
+    "lan",
+    "local",
+    "localdomain",
+    "localhost",
+    "test",
+)
+"""The usual top-level domains that are no public suffix. The full list of public ones changes too often to ship."""
 
 _STACK = """\
 # Traefik answers on ports 80 and 443 of every manager. Each gets its own certificates from Let's Encrypt.
@@ -78,3 +94,19 @@ def proxy_stack(email: str) -> str:
     """The text of `PROXY_FILE`, for this account at Let's Encrypt. It names no host, so it also deploys on new ones."""
     flag = f"--certificatesResolvers.letsencrypt.acme.email={email}"
     return _STACK.format(email_flag=json.dumps(flag.replace("$", "$$"), ensure_ascii=False))
+
+
+def email_fault(email: str) -> str:
+    """The reason why the text is no email address, or ""."""
+    is_address = re.fullmatch(r"[!-?A-~]+@[\w-]+(\.[\w-]+)+", email)
+    return "" if is_address else f"must be an email address for Let's Encrypt, not {email!r}"
+
+
+def email_warning(email: str) -> str:
+    """A warning if Let's Encrypt is known to refuse the address, or "". A private authority may accept it."""
+    domain = email.rpartition("@")[2].lower()
+    ending = domain.rpartition(".")[2]
+    if domain in _EXAMPLE_DOMAINS or ending in _PRIVATE_ENDINGS or ending.isdigit():
+        harm = f"the proxy will get no certificates, because Let's Encrypt refuses addresses at {domain}"
+        return f"{harm}. Put your real address into {PROXY_FILE}"
+    return ""

@@ -13,7 +13,7 @@ import pyrage
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
 from skep.installation.marker import Marker
-from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
+from skep.installation.proxy_stack import PROXY_FILE, email_fault, proxy_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY_BYTES, key_path
 from skep.model.errors import Fault
 from skep.model.folder import MACHINES_FILE, MARKER_FILE, STORE_KEY, SUFFIX
@@ -81,8 +81,8 @@ class Scaffold:
         why = "is taken by the workers' group" if self.name == WORKERS else name_fault(self.name)
         if why:
             yield Fault(f"the name {self.name!r} {why}: choose another one with --name")
-        if self.email is not None and not re.fullmatch(r"[!-?A-~]+@[\w-]+(\.[\w-]+)+", self.email):
-            yield Fault(f"must be an email address for Let's Encrypt, not {self.email!r}", "--https")
+        if self.email is not None and (why := email_fault(self.email)):
+            yield Fault(why, "--https")
         names = [MARKER_FILE, MACHINES_FILE, CONFIG_NAME, _STORE_KEY_FILE, *([PROXY_FILE] if self.email else [])]
         if taken := [name for name in names if os.path.lexists(self.path / name)]:
             yield Fault(

@@ -11,12 +11,14 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
 
+import click
+
 from skep.cli.errors import CommandError
-from skep.cli.output import Table, say, show_whole
+from skep.cli.output import Table, flush, say, show_whole
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
 from skep.cli.terminal_echo import TerminalEcho
 from skep.installation.folder import Folder, display_path
-from skep.installation.proxy_stack import DNS_ADVICE
+from skep.installation.proxy_stack import DNS_ADVICE, email_fault, email_warning, proxy_stack
 from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import key_path
 from skep.model.errors import Fault, InvalidError
@@ -50,7 +52,7 @@ class _Visit:
     addresses: tuple[str, ...] = ()
 
 
-def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | None, email: str | None) -> None:
+def init(path: str | None, logins: tuple[str, ...], name: str | None, managers: int | None, email: str | None) -> None:
     """Write the folder of a new installation, and create its key.
 
     Changes no host, and overwrites no file. Logs in to each host, so ssh may ask you to trust its key. The user must
@@ -59,11 +61,19 @@ def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | N
     A host is [USER@]HOST[:PORT][=ADDRESS]. HOST may be a name from your SSH config. ADDRESS is the IP address that
     the Swarm uses, such as one in a private network. By default it is the address that the login reaches.
 
+    With --https alone, it only prints the proxy's stack file, for an installation that exists.
+
     \b
     Examples:
       skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
-      skep init prod root@a.example.org=10.0.0.2 --https ops@example.org
+      skep init prod root@a.example.org=10.0.0.2 --https YOUR_EMAIL
+      skep init --https YOUR_EMAIL | diff stacks/proxy/compose.yaml -
     """
+    if email and path is None and name is None and managers is None:
+        _print_proxy(email)
+        return
+    if not logins:
+        raise click.UsageError("Missing argument 'USER@HOST[=ADDRESS]…'.", click.get_current_context(silent=True))
     if not path or (name is None and ("@" in Path(path).name or is_address(path))):
         raise CommandError("name the folder before the hosts, as in `skep init prod admin@192.0.2.11`")
     scaffold = Scaffold(Path(path), Path(os.path.realpath(path)).name if name is None else name, email, os.environ)
@@ -80,6 +90,20 @@ def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | N
     hosts = _visited(hosts)
     folder = scaffold.write(hosts[:managers], hosts[managers:])
     say(*_summary(folder, has_proxy=bool(email)))
+    _warn_of_email(email or "")
+
+
+def _print_proxy(email: str) -> None:
+    if why := email_fault(email):
+        raise InvalidError([Fault(why, "--https")])
+    say(*proxy_stack(email).splitlines())
+    _warn_of_email(email)
+
+
+def _warn_of_email(email: str) -> None:
+    if warning := email_warning(email):
+        flush()
+        CommandError(f"warning: {warning}").show()
 
 
 def _syntax_fault(text: str) -> str:
