@@ -176,6 +176,7 @@ class FakeProbes:
 def _network(host: "Host", own: Condition) -> list[str]:
     return [
         *(f"address {address}/32" for address in ("127.0.0.1", host.address, *own.addresses)),
+        "gateway 172.18.0.1/16",
         *(f"route {route} dev eth0 scope link" for route in own.routes),
         *(f"not-forwarding {name}" for name in ("all", "docker_gwbridge", "eth0") if not own.forwards),
         "read iptables-save",

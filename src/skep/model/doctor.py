@@ -22,6 +22,9 @@ class Check(StrEnum):
     VERSIONS = "versions"
     SUBNET = "subnet"
     OVERLAP = "overlap"
+    PROXIES = "proxies"
+    DOMAINS = "domains"
+    IPV6 = "ipv6"
     CERTIFICATES = "certificates"
     DISK = "disk"
     INODES = "inodes"
@@ -146,12 +149,14 @@ class HostNetwork:
     ranges: its IPv4 addresses, and the destinations and gateways of its routes.
     not_forwarding: the interfaces that should forward packets and do not. `all` stands for the main switch.
     has_rules: whether iptables has Docker's rules. None if that cannot be read, or if Docker is told to add none.
+    gateway: its IPv4 address on `docker_gwbridge`, or "".
     """
 
     addresses: tuple[str, ...] = ()
     ranges: tuple[IPv4Network, ...] = ()
     not_forwarding: tuple[str, ...] = ()
     has_rules: bool | None = None
+    gateway: str = ""
 
 
 @dataclass(frozen=True, slots=True)

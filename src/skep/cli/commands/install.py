@@ -11,7 +11,7 @@ from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.rebuild import RESUME, Rebuilder
+from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.source import Handover, ignore_warnings
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
@@ -88,7 +88,7 @@ def install(
         has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
-        say(RESUME)
+        say(*rebuilder.resume_advice())
 
 
 def _run_installer(

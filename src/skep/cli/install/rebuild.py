@@ -18,6 +18,7 @@ from skep.model.installation import HostState
 from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
 from skep.planner.sets.gaps import ClusterContents, gaps
+from skep.planner.urls.proxies import HTTPS_PORT
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 
@@ -25,7 +26,7 @@ PATH = "/v1/installation/rebuild"
 
 GAPS = "Will not come back"
 
-RESUME = (
+_RESUME = (
     "Schedules, heartbeats, probes of URLs and writes to repositories are paused. If the old site is gone for good, "
     "point DNS at this one, and run `skep resume`."
 )
@@ -98,6 +99,19 @@ class Rebuilder:
                 "Schedules and heartbeats are paused, and nothing is written to a repository, until `skep resume`.",
             ],
         }
+
+    def resume_advice(self) -> list[str]:
+        """The last lines of a rebuild. Traefik repeats a failed order of certificates only when it restarts."""
+        proxies = {
+            workload.stack.stack
+            for workload in self._workloads
+            if workload.stack and any(port.published == HTTPS_PORT for port in workload.ports)
+        }
+        restarts = (
+            f"Once DNS leads here, `skep stack restart {stack}` has the proxies order the certificates that they lack."
+            for stack in sorted(proxies)
+        )
+        return [_RESUME, *restarts]
 
     def pause(self, client: Client) -> None:
         self.is_paused = pause_site(client)

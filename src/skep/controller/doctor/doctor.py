@@ -1,6 +1,6 @@
 """Examines a Swarm through one of its managers. `planner/doctor/` judges what is seen."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import NO_SWARM
@@ -14,8 +14,10 @@ from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.gaps import Gap
+from skep.model.spec import WorkloadSpec
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
+from skep.planner.doctor.domain_checks import domain_findings
 from skep.planner.doctor.mounts import mount_finding
 from skep.planner.doctor.network_checks import network_findings
 from skep.planner.doctor.node_checks import Context, Home, node_findings
@@ -33,7 +35,7 @@ class Doctor:
     """Runs checkups. UnavailableError and NotReadyError mean that no manager responds.
 
     `gaps` lists what would not come back after the loss of all hosts. A checkup shows those, but does not fail for
-    them.
+    them. `workloads` lists the declared workloads of a cluster.
     """
 
     facts: NodeFacts
@@ -43,6 +45,7 @@ class Doctor:
     pins: Pins
     clock: Clock
     gaps: Callable[[str, SwarmData], Awaitable[tuple[Gap, ...]]]
+    workloads: Callable[[str], Awaitable[Sequence[WorkloadSpec]]]
 
     async def examine(self, cluster: str) -> Checkup:
         """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
@@ -53,9 +56,10 @@ class Doctor:
             nodes = session.nodes
             data, usage = await self._read(cluster)
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
+            workloads = await self.workloads(cluster)
             checks = [
                 self._check_nodes(session, data, usage),
-                _check_networks(session, usage),
+                _check_networks(session, data, usage, workloads),
                 session.overlays(nodes, OVERLAY_GRACE_S),
             ]
             found += await gather_findings(checks)
@@ -108,7 +112,9 @@ class Doctor:
         return found
 
 
-async def _check_networks(session: ProbeSession, usage: subnets.Usage) -> list[Finding]:
-    """Check the hosts' own networks."""
+async def _check_networks(
+    session: ProbeSession, data: SwarmData, usage: subnets.Usage, workloads: Sequence[WorkloadSpec]
+) -> list[Finding]:
+    """Check the hosts' own networks, and the way from visitors to the domains."""
     reports = await session.read(session.nodes, "network", requests.network_job, output.host_network)
-    return [*network_findings(session.nodes, reports, usage)]
+    return [*network_findings(session.nodes, reports, usage), *domain_findings(data, workloads, reports)]

@@ -27,7 +27,8 @@ class DoctorFeature(Feature):
         self._watches_disks = bool(options.disk_check_s)
         records = CheckupRecords(core.store, options.doctor, core.publish)
         forming = Forming(core.catalog, core.topology, core.observations, clock)
-        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, backups.gaps.of)
+        gaps = backups.gaps
+        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of, gaps.workloads)
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))

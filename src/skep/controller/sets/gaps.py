@@ -3,7 +3,7 @@
 An example is a volume without a backup. This module collects the cluster's contents, and `planner/sets/gaps.py` judges.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
@@ -52,6 +52,10 @@ class GapFinder:
         """Only the gaps among the volumes and host paths that services mount."""
         contents = replace(await self._declared(cluster), backed_up=self.last_backups(cluster), pins=pins)
         return tuple(gap for gap in gaps(contents) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
+
+    async def workloads(self, cluster: str) -> Sequence[WorkloadSpec]:
+        """The cluster's workloads, as the store declares them."""
+        return (await self._declared(cluster)).workloads
 
     async def _declared(self, cluster: str) -> ClusterContents:
         """The cluster's stacks and workloads, as the store declares them."""

@@ -116,7 +116,8 @@ def host_network(log: Sequence[LogLine]) -> HostNetwork | None:
     own = own_addresses(_texts(log, "address"))
     routes = _texts(log, "route")
     interfaces = _texts(log, "not-forwarding")
-    return HostNetwork(own, (*ranges(own), *routed(routes)), tuple(interfaces), has_rules)
+    gateway = next(iter(own_addresses(_texts(log, "gateway"))), "")
+    return HostNetwork(own, (*ranges(own), *routed(routes)), tuple(interfaces), has_rules, gateway)
 
 
 def node_report(log: Sequence[LogLine]) -> NodeReport | None:

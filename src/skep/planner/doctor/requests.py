@@ -61,6 +61,7 @@ The arguments are names of volumes. The times of the ticks in the log show the n
 NETWORK_SCRIPT = rf"""
 addresses=$(ip -o address show) && routes=$({LIST_ROUTES}) || exit
 echo "$addresses" | awk '$3 ~ /^inet/ {{ print "address", $4 }}'
+echo "$addresses" | awk '$2 == "docker_gwbridge" && $3 == "inet" {{ print "gateway", $4 }}'
 echo "$routes" | sed 's/^/route /'
 for name in all docker_gwbridge $(awk '$2 $8 ~ /^0+$/ {{ print $1 }}' /proc/net/route | sort -u); do
     grep -qsx 0 "/proc/sys/net/ipv4/conf/$name/forwarding" && echo "not-forwarding $name"

@@ -1,0 +1,158 @@
+"""`skep doctor` about proxies and domains, and the way from the single proxy of 0.4.0 to one on every manager."""
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+import pytest
+
+from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
+from skep.model.doctor import Check, Finding
+from skep.model.spec import StackSpec
+from skep.model.views import Caller, DrainEffectView, StackPlanView
+from skep.planner.doctor.problems import open_findings
+from skep.planner.explain.drain_effects import drain_effects
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
+from tests.fakes.probes import Condition
+from tests.sim.controller import managers
+from tests.sim.database import Database
+from tests.sim.loop import as_test
+from tests.sim.stack_files import request
+
+NEW = proxy_stack("ops@example.test")
+OLD = (Path(__file__).parents[2] / "data/releases/0.4.0/laptop/own" / PROXY_FILE).read_text()
+CERTIFICATES = "proxy_certificates"
+OFFICE = "traefik.http.middlewares.office.ipAllowList.sourceRange"
+
+
+class Site(Database):
+    """Managers only. The shop has a domain and two replicas."""
+
+    def __init__(self) -> None:
+        super().__init__(1)
+        self.web = {"image": "web:1", "deploy": {"replicas": 2}, "x-skep": {"domain": "shop.test", "port": 80}}
+        self.file = {"services": {"web": self.web}, "volumes": {"data": {}}}
+
+    async def deploy_proxy(self, text: str) -> StackPlanView:
+        files = {"/p/.env": b"", "/p/stack.yml": text.replace("traefik:v3.7", "web:1").encode()}
+        stack = read_stack(["stack.yml"], "proxy", Host(files.__getitem__, {}, "/p"))
+        [done] = await self.core.commands.apply(request(StackSpec("proxy", stack.contents)), Caller("ann"))
+        await self.settle()
+        assert done.stack is not None
+        return done.stack
+
+    async def findings(self) -> dict[str, Finding]:
+        checkup = await self.core.doctor.examine("managers")
+
+        own = (Check.PROXIES, Check.DOMAINS, Check.IPV6)
+        return {finding.check: finding for finding in checkup.findings if finding.check in own}
+
+    async def drain_effects(self, node_id: str) -> tuple[DrainEffectView, ...]:
+        data = await self.core.pins.read("managers", self.manager)
+        [node] = [node for node in data.nodes if node.id == node_id]
+        return drain_effects(node, data.nodes, data.services, data.tasks)
+
+    async def results(self) -> dict[str, str]:
+        return {check: finding.result for check, finding in (await self.findings()).items()}
+
+
+def with_site(size: int) -> Callable[[Callable[[Site], Awaitable[None]]], Callable[[], None]]:
+    def decorate(test: Callable[[Site], Awaitable[None]]) -> Callable[[], None]:
+        async def main() -> None:
+            site = Site()
+            try:
+                await site.life.ready()
+                await site.sim.apply(managers(size))
+                await site.sim.converged(600)
+                await test(site)
+            finally:
+                await site.life.kill()
+
+        return pytest.mark.slow(as_test(main, 7200))
+
+    return decorate
+
+
+@with_site(3)
+async def test_the_written_proxy_has_no_pin_warning_or_gap(site):
+    plan = await site.deploy_proxy(NEW)
+    assert plan.notes == ()
+    await site.send()
+    await site.settle()
+    assert await site.results() == {"proxies": "ok", "domains": "ok"}
+    assert (len(site.runs_on("proxy_traefik")), site.labelled(CERTIFICATES)) == (3, [])
+    for node in site.swarm.nodes.values():
+        [effect] = [one for one in await site.drain_effects(node.id) if one.service == "proxy_traefik"]
+        assert not (effect.needs_force or effect.pinned)
+    assert CERTIFICATES not in [gap.name for gap in (await site.core.doctor.examine("managers")).gaps]
+
+
+@with_site(3)
+async def test_the_new_file_ends_the_old_pin_and_the_warnings(site):
+    await site.deploy_proxy(OLD)
+    await site.send()
+    await site.settle()
+    found = await site.findings()
+    assert "`skep init --https EMAIL`" in found["proxies"].advice
+    assert "shop.test (no second proxy)" in found["domains"].detail
+    assert open_findings((), [*found.values()]) == ()
+    assert len(site.labelled(CERTIFICATES)) == 1
+
+    await site.deploy_proxy(NEW)
+    assert await site.results() == {"proxies": "ok", "domains": "ok"}
+    assert (site.labelled(CERTIFICATES), await site.core.pins.stored("managers")) == ([], {})
+
+
+@with_site(3)
+async def test_a_domain_that_one_host_can_stop_is_named(site):
+    await site.deploy_proxy(NEW)
+    single = {"image": "web:1", "x-skep": {"domain": ["blog.test", "www.blog.test"], "port": 80}}
+    routed = {
+        "image": "web:1",
+        "networks": ["proxy"],
+        "volumes": ["data:/d"],
+        "x-skep": {"url": "https://wiki.test/?k=1"},
+    }
+    site.file["services"] |= {"blog": single, "wiki": routed}
+    site.file["networks"] = {"proxy": {"external": True}}
+    await site.send()
+    await site.settle()
+    assert (await site.findings())["domains"].detail == (
+        "the loss of one host can stop wiki.test (a volume); blog.test, www.blog.test (no replica on a second node)"
+    )
+
+
+@with_site(1)
+async def test_one_host_gets_no_warning(site):
+    assert await site.results() == {}
+    await site.deploy_proxy(NEW)
+    await site.send()
+    await site.settle()
+    assert await site.results() == {"proxies": "ok", "domains": "ok"}
+    assert "takes 3 managers" in (await site.findings())["domains"].detail
+
+
+@with_site(5)
+async def test_more_than_three_proxies_with_certificates_get_a_warning(site):
+    await site.deploy_proxy(NEW)
+    assert "five a week" in (await site.findings())["proxies"].detail
+    await site.deploy_proxy("\n".join(line for line in NEW.splitlines() if ".acme." not in line))
+    assert await site.results() == {"proxies": "ok"}
+
+
+@with_site(1)
+async def test_an_allow_list_with_the_gateway_is_a_problem_over_ipv6(site):
+    await site.deploy_proxy(NEW)
+    [node] = site.swarm.nodes.values()
+    for address, ranges, result in (
+        ("fd00::5", "172.16.0.0/12", None),
+        ("2a00:1::5", "192.168.1.0/24, nonsense, fd00::/8", "ok"),
+        ("2a00:1::5", "10.0.0.0/8, 172.16.0.0/12", "warning"),
+    ):
+        site.sim.world.probes.hosts[node.host.name] = Condition(addresses=(address,))
+        site.web["deploy"]["labels"] = {OFFICE: ranges}
+        await site.send()
+        await site.settle()
+        assert (await site.results()).get("ipv6") == result
+    [problem] = open_findings((), [*(await site.findings()).values()])
+    assert problem.detail.startswith("the allow-list office lets everybody in")
