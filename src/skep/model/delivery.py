@@ -27,6 +27,7 @@ class DeliveryView:
 
     `replaced` describes the stack's newest generation if that has other contents. Otherwise it is empty.
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
+    `hosts` are the host names that the stack's newest generation takes from the proxy.
     """
 
     stack: str
@@ -34,3 +35,4 @@ class DeliveryView:
     confirmed: bool
     replaced: str
     restored: bool = False
+    hosts: tuple[str, ...] = ()

@@ -46,6 +46,11 @@ DEFAULT_LABELS = {ENABLE_LABEL: "true", NETWORK_LABELS[0]: PROXY_NETWORK}
 """The labels that a service with a domain gets, unless the file sets them."""
 
 
+def implied_labels(service: str, options: ServiceOptions) -> dict[str, str]:
+    """All labels that a service's domains can add. Plans and histories show the settings in their place."""
+    return DEFAULT_LABELS | router_labels(service, options) if options.domains else {}
+
+
 def has_health_check(body: JsonObject) -> bool:
     """Whether a service spec has a health check of its own. The image may have another."""
     test = list_at(body, "TaskTemplate", "ContainerSpec", "Healthcheck", "Test")

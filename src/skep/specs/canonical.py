@@ -18,6 +18,7 @@ from typing import Any
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
 from skep.model.maintenance import MaintenancePolicy
+from skep.model.routers import implied_labels
 from skep.model.spec import (
     Device,
     Gpus,
@@ -272,6 +273,8 @@ def stack_summary(
     summary: dict[str, Any] = json.loads(to_json(spec))
     for service in spec.contents.services:
         workload = workload_of(service, spec.name, "", spec.resolve_image)
+        implied = implied_labels(workload.name, service.options).items()
+        workload = replace(workload, service_labels=tuple(one for one in workload.service_labels if one not in implied))
         order = summary["Services"][service.name].get("DependsOn")
         shown = _object(_hidden_workload(workload, hide, others) if hide else workload, WorkloadDocument)
         shown |= shown_settings(service.options) | stack.set_settings(service.options, hide)

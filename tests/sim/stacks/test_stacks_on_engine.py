@@ -205,3 +205,12 @@ def test_a_new_count_without_the_files_touches_no_other_container() -> None:
         assert (before < running(farm), len(running(farm))) == (True, 3)
 
     farmed(body)
+
+
+def test_a_domain_is_refused_with_the_way_that_works() -> None:
+    async def body(farm: Farm) -> None:
+        with pytest.raises(InvalidError, match=r"x-skep\.domain: needs a Swarm") as raised:
+            await deploy(farm, web("x-skep: {domain: shop.test, port: 80}"))
+        assert len(raised.value.faults) == 1
+
+    farmed(body)

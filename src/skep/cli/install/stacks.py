@@ -22,7 +22,9 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
+from skep.model.spec import StackSpec
 from skep.model.volumes import VolumeSwap, VolumeUse
+from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 from skep.planner.volumes.swaps import keeping_advice, swap_cause, volume_uses
 from skep.specs.compose.folder import FolderStack
@@ -60,7 +62,12 @@ class _Comparison:
         self._stacks = {stack.spec.name: stack for stack in stacks if stack.spec.name not in skipped}
         self._last = {
             view["stack"]: DeliveryView(
-                view["stack"], view["mark"], view["confirmed"], view["replaced"], view["restored"]
+                view["stack"],
+                view["mark"],
+                view["confirmed"],
+                view["replaced"],
+                view["restored"],
+                tuple(view.get("hosts", ())),
             )
             for view in client.get("/v1/deliveries")
         }
@@ -71,6 +78,7 @@ class _Comparison:
         self.verdicts = {name: self._verdict(name) for name in self._stacks}
         self.due = {name: stack for name, stack in self._stacks.items() if self.verdicts[name].deploys}
         self.specs = [stack.spec for stack in self.due.values()]
+        self.needs = needs_of(self.specs, self._last.values())
 
     def _verdict(self, name: str) -> Verdict:
         if (view := self._views.get(f"stack/{name}")) is None:
@@ -184,11 +192,13 @@ def plan_stacks(
         lines = [*found.swap_warnings(client)]
     except CommandError as error:
         return _uncompared(stacks, adopt, str(error))
-    needs = needs_of(found.specs)
+    needs = found.needs
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
-        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], _options(adopt, no_backup))
+        needed = [found.due[other] for other in sorted(needs[name])]
+        changes = _changes(client, name, needed, _options(adopt, no_backup))
+        lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
 
@@ -200,6 +210,7 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> Stack
     for name in _in_order(needs_of([stack.spec for stack in stacks])):
         services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
         lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
+        lines += _clashes(by_name[name], [stack.spec for stack in stacks])
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and adopt:
@@ -231,7 +242,9 @@ def _obstacles(error: CommandError) -> list[str]:
     faults = str(error).splitlines()
     refusal = error.__cause__
     if isinstance(refusal, ServerRefusalError) and refusal.faults:
-        paths = (fault["path"] for fault in refusal.body["faults"])
+        paths = [fault["path"] for fault in refusal.body["faults"]]
+        if any(path.endswith(".Options.Domains") for path in paths):  # this program has read the field, so it is valid
+            return [f"{INDENT}Its changes cannot be shown until the servers are upgraded, and know x-skep.domain."]
         faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
     if faults:
         return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in faults)]
@@ -246,6 +259,10 @@ def _effects(result: View) -> list[str]:
     services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
     notes = (f"{INDENT}Note: {plain(note)}" for note in result["notes"])
     return [*plan_lines({**result["stack"], "services": services}), *notes]
+
+
+def _clashes(stack: FolderStack, specs: Sequence[StackSpec]) -> list[str]:
+    return [f"{INDENT}Note: {plain(warning)}" for warning in warnings_among(stack.spec, specs)]
 
 
 def _warnings(stack: FolderStack) -> list[str]:
@@ -276,7 +293,7 @@ def deliver_stacks(
     found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped))
     first = set() if is_rebuild else awaited_first(found.specs)
     started: dict[str, Goal] = {}
-    for wave in waves(needs_of(found.specs)):
+    for wave in waves(found.needs):
         for request in wave:
             require_lock()
             started |= deploys.start([found.due[name] for name in request], shows_effects=not is_rebuild)

@@ -8,10 +8,12 @@ from skep.controller.source.driver import SourceParts
 from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
+from skep.model.spec import StackSpec
 from skep.planner.source.commits import accepted, assigned, heirs_text
 from skep.planner.source.progress import DUE, GONE, Obstacle, StackStates, Syncs, followed
 from skep.planner.source.reports import hold_text
 from skep.planner.source.swaps import swap_block, with_swap
+from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import needs_of
 
 _WAITS = {
@@ -32,7 +34,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     swapped = with_swap(replace(record, stacks=before), commit, states, await parts.volumes.facts(commit))
     after = accepted(swapped, commit, states, (await parts.installed()).setup, prune=prune)
     syncs = followed(assigned(before, commit, states, prune=prune, retries=True), states, now_s)
-    needs = needs_of([stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE])
+    due = [stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE]
+    needs = needs_of(due, (state.delivery for state in states.values()))
     plans = []
     for name, sync in syncs.items():
         is_due = name in needs or sync.state is SyncState.REMOVING
@@ -41,7 +44,14 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
         elif name in needs:
             makers = [commit.stacks[other] for other in sorted(needs[name] - {name})]
             plan = await _deploy(parts.changes, commit.stacks[name], makers)
-            plan = replace(plan, notes=(*_history_notes(before.get(name), sync), *plan.notes))
+            plan = replace(
+                plan,
+                notes=(
+                    *_history_notes(before.get(name), sync),
+                    *plan.notes,
+                    *_clashes(plan, commit.stacks[name].spec, due),
+                ),
+            )
         elif sync.state is SyncState.REMOVING:
             plan = await _removal(parts.changes, name)
         else:
@@ -74,6 +84,12 @@ async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> So
     except OBSTACLES as error:
         blocked = blocked_by(error, request)
         return SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults, notes=_WAITS[blocked.obstacle])
+
+
+def _clashes(plan: SourceStackPlan, stack: StackSpec, due: Sequence[StackSpec]) -> list[str]:
+    """The warnings about other due stacks that the stack's own plan lacks."""
+    told = plan.plan.stack.notes if plan.plan and plan.plan.stack else ()
+    return [] if plan.faults else [warning for warning in warnings_among(stack, due) if warning not in told]
 
 
 async def _removal(changes: StackChanges, name: str) -> SourceStackPlan:

@@ -7,8 +7,10 @@ from itertools import pairwise
 
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.stacks.routing import domain_faults
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.domains import PROXY_NETWORK
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
 from skep.model.json import JsonObject, list_at, object_at, value_at
@@ -21,6 +23,7 @@ from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.render.stack_service import mode_of, origin_of
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_network, references
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
@@ -36,6 +39,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)
+    yield from domain_faults(survey)
     yield from _external_faults(survey)
     yield from _object_faults(survey)
     if survey.cluster.kind is ClusterKind.SWARM:
@@ -143,6 +147,12 @@ def _external_faults(survey: StackSurvey) -> Iterator[Fault]:
     for service in survey.spec.contents.services:
         for ref in references(service.body):
             users.setdefault(ref, {})[service.name] = None
+    routed = [service for service in survey.spec.contents.services if service.options.domains]
+    proxy: ObjectRef = ("network", PROXY_NETWORK)
+    if routed and proxy not in defined and proxy not in survey.inventory.objects:
+        users.pop(proxy, None)
+        if survey.manager:
+            yield Fault(NO_PROXY, domain_path(routed[0]))
     for kind, name in sorted(users.keys() - defined):
         if why := _unusable(survey, (kind, name)):
             yield Fault(f"external {kind} {name} (used by {', '.join(users[kind, name])}) {why}", f"{kind}s")

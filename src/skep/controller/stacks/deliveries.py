@@ -17,6 +17,7 @@ from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
 from skep.model.text_cache import cache_while_kept
+from skep.planner.stacks.routes import hosts_of
 from skep.store.documents import SpecDocument
 
 
@@ -28,6 +29,11 @@ def contents_hash(text: bytes) -> str:
     if "Backup" in stack:  # added only if present, so that the stored hashes of other stacks stay valid
         parts.append(stack["Backup"])
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
+
+
+@cache_while_kept
+def _hosts(text: bytes) -> tuple[str, ...]:
+    return tuple(sorted(hosts_of(stack_of(text))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +53,7 @@ class Deliveries:
 
     def view(self, document: SpecDocument) -> DeliveryView | None:
         view = _view(document)
-        return replace(view, restored=self._awaits_files(document)) if view else None
+        return replace(view, restored=self._awaits_files(document), hosts=_hosts(document.spec)) if view else None
 
     def _awaits_files(self, document: SpecDocument) -> bool:
         """Whether the store has gone back in time, so that services or retention wait for the current files."""

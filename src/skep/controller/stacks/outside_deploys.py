@@ -16,6 +16,7 @@ from skep.model.state import Deploy, Revision, ServiceImage
 from skep.model.views import ServicePlanView, StackPlanView
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import OLDEST_API, body_of, live_image, origin_of, service_change
+from skep.planner.stacks.domains import without_lost_domains
 from skep.planner.stacks.objects import external, references
 from skep.specs.canonical import to_json
 
@@ -59,7 +60,7 @@ def outside_revision(survey: StackSurvey, taken_over: Collection[str]) -> Revisi
             body = body_of(live.spec, networks)
             image = live_image(live.spec)
             images[name] = ServiceImage(name, image_of(body), image.reference, platforms=image.platforms)
-        services.append(StackService(name, body, options=origin_of(workload).options))
+        services.append(without_lost_domains(StackService(name, body, options=origin_of(workload).options)))
     if not changes or any(foreign[one.name].update_state not in _FINISHED_UPDATES for one in changes):
         return None
     described = tuple(summary(stack.name, StackPlanView(tuple(changes))))

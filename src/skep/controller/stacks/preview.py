@@ -35,6 +35,7 @@ from skep.planner.render.stack_service import (
     running_image,
     service_change,
 )
+from skep.planner.stacks.domains import without_router
 from skep.planner.stacks.objects import data_change, data_of, leftovers, network_change, owned, references
 from skep.ports import Clock, Engine
 from skep.specs.canonical import to_json
@@ -134,10 +135,12 @@ class ServicePreview:
             spec.mode == "replicated" and not change.recreates and ("replicas" not in left or is_scheduled(live.spec))
         )
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
-        note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
+        before = _options_of(own_spec)
+        note = _note(live, spec, change, before, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
-        changed = [*(_redacted(one, hidden) for one in change.fields), *_changes_of_runs(earlier, spec)]
-        changed += _changes_of_options(earlier[0] if earlier else None, spec)
+        shown = without_router(change.fields, spec.name, before, origin_of(spec).options)
+        changed = [*(_redacted(one, hidden) for one in shown), *_changes_of_runs(earlier, spec)]
+        changed += _changes_of_options(before, spec)
         return ServicePlanView(
             spec.name,
             _change_word(is_managed=is_managed, is_changed=bool(changed)),
@@ -176,7 +179,9 @@ class ServicePreview:
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
         changed = [one for one in fields(stored.spec, to_json(spec), others=hidden) if one.field != _DEPLOY_OPTION]
-        changed += _changes_of_options(spec_of(stored.spec), spec)
+        before = _options_of(spec_of(stored.spec))
+        changed = without_router(changed, spec.name, before, origin_of(spec).options)
+        changed += _changes_of_options(before, spec)
         note = ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
@@ -228,6 +233,8 @@ def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanVi
 
 _RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")
 
+_ROUTER_KEYS = ("x-skep.domain", "x-skep.port", "x-skep.middlewares")
+
 _DEPLOY_OPTION = "Stack.ResolveImage"
 """A field that the plans of services omit.
 
@@ -256,9 +263,12 @@ def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tup
     return () if old == new else fields(to_json(old), to_json(new))
 
 
-def _changes_of_options(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[FieldView]:
+def _options_of(spec: Spec | None) -> ServiceOptions:
+    return spec.stack.options if isinstance(spec, WorkloadSpec) and spec.stack else ServiceOptions()
+
+
+def _changes_of_options(before: ServiceOptions, spec: WorkloadSpec) -> Iterator[FieldView]:
     """Yield the changes of a service's own options for skep, such as its URL. Secret values are hidden."""
-    before = earlier.stack.options if isinstance(earlier, WorkloadSpec) and earlier.stack else ServiceOptions()
     after = origin_of(spec).options
     old, new = (shown_settings(options) | set_settings(options) for options in (before, after))
     for name in new | old:
@@ -276,8 +286,9 @@ def _changes_of_options(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[Fi
 
 
 def _updates_service(plan: ServicePlanView) -> bool:
-    """Whether the plan touches the live service. A change of only `x-skep` settings does not."""
-    is_only_of_runs = bool(plan.fields) and all(one.file_key.startswith("x-skep.") for one in plan.fields)
+    """Whether the plan touches the live service. Of the `x-skep` settings, only those of its router do."""
+    keys = {one.file_key for one in plan.fields}
+    is_only_of_runs = bool(keys) and all(key.startswith("x-skep.") for key in keys) and keys.isdisjoint(_ROUTER_KEYS)
     return plan.change in ("adopted", "removed") or (plan.change == "configured" and not is_only_of_runs)
 
 
@@ -329,11 +340,22 @@ def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:
     return f"warning: {unmet}" if unmet else ""
 
 
-def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool, is_pinned: bool) -> str:
+def _note(
+    live: Service,
+    spec: WorkloadSpec,
+    change: ServiceChange,
+    before: ServiceOptions,
+    *,
+    is_taken_back: bool,
+    is_pinned: bool,
+) -> str:
     """Explain the consequences of a service's change that its fields do not show."""
     has_new_image = not is_pinned and any(one.field == "Image" for one in change.fields)
     is_one_shot = (is_job(live.spec) or (spec.restart.is_one_shot and bool(spec.count))) and not change.recreates
+    has_first_domain = bool(origin_of(spec).options.domains) and not before.domains
+    has_new_networks = any(one.field == "Networks" for one in change.fields)
     notes = {
+        "its first domain changes its networks": has_first_domain and has_new_networks,
         "last deployed outside skep": is_taken_back,
         _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
         "a new mode removes the service and creates it again": change.recreates,

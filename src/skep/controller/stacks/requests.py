@@ -29,6 +29,7 @@ from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
+from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
@@ -273,6 +274,7 @@ class StackRequests:
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
         notes = [*reasons, *images.warnings(survey), *_notes(survey, before)]
         notes += await self._rerun_notes(survey, services)
+        notes += routing_notes(survey, services)
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             if not is_new:

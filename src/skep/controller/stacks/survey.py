@@ -33,6 +33,7 @@ class StackSurvey:
     before: the stored or freed stack.
     stored: the workloads on all clusters, by name. `local` names those on this cluster.
     reserved: the stack that declares each service name, for all other stacks. Its workload may not exist yet.
+    other_stacks: the cluster's other stacks, as they are stored.
     neighbours: the request's other specs for this cluster.
     manager, services, network_ids: set only on a reachable Swarm. The inventory lacks the Swarm's ID of `host`.
     unreachable: the reason why the inventory and the services are unknown, if they are.
@@ -46,6 +47,7 @@ class StackSurvey:
     stored: Mapping[str, SpecDocument]
     local: frozenset[str]
     reserved: Mapping[str, str]
+    other_stacks: Sequence[StackSpec]
     neighbours: Sequence[Spec]
     inventory: Inventory
     workloads: Sequence[WorkloadSpec] = ()
@@ -141,6 +143,8 @@ class Surveyor:
         if why := endpoint_refusal(snapshot.kind, cluster, snapshot.engines):
             raise RefusedError(why)
         local = {place.key for place in self.topology.places(await self._world(request)) if place.cluster == cluster}
+        documents = await self.catalog.list(Kind.STACK)
+        others = {one.key: stack_of(one.spec) for one in documents if one.key != spec.key and not one.removed}
         survey = StackSurvey(
             spec,
             self.controller,
@@ -149,11 +153,11 @@ class Surveyor:
             stored={document.key.name: document for document in await self.catalog.list(Kind.WORKLOAD)},
             local=frozenset(key.name for key in local if key.kind is Kind.WORKLOAD),
             reserved={
-                f"{other.key.name}_{service.name}": other.key.name
-                for other in await self.catalog.list(Kind.STACK)
-                if other.key != spec.key and not other.removed
-                for service in stack_of(other.spec).contents.services
+                f"{key.name}_{service.name}": key.name
+                for key, other in others.items()
+                for service in other.contents.services
             },
+            other_stacks=[other for key, other in others.items() if key in local],
             neighbours=[other for other in request if other.key != spec.key and other.key in local],
             inventory=Inventory(spec.name),
         )

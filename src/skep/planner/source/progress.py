@@ -99,7 +99,7 @@ class Blocked:
 
 def next_requests(syncs: Syncs, states: StackStates, specs: Sequence[StackSpec]) -> list[tuple[str, ...]]:
     """The due stacks that wait for no maker of their networks, configs or secrets. A failed maker holds back none."""
-    needs = needs_of(specs)
+    needs = needs_of(specs, (state.delivery for state in states.values()))
     first = awaited_first(specs)
     due = {name for name in needs if syncs[name].state in DUE}
 

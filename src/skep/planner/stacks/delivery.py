@@ -4,7 +4,7 @@ A *delivery* is the last deploy of a stack from the folder, and its *mark* ident
 stack that declares a network, config or secret which others use.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
 from skep.model.delivery import DeliveryView
@@ -12,6 +12,7 @@ from skep.model.spec import StackSpec
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.stacks.deploy import STACK_REMOVED
 from skep.planner.stacks.objects import declared, external
+from skep.planner.stacks.routes import hosts_of
 
 
 class Verdict(Enum):
@@ -49,19 +50,36 @@ def judge(mark: str, last: DeliveryView | None, reasons: Collection[str]) -> Ver
     return Verdict.INCOMPLETE if STACK_REMOVED in reasons or "ObjectMissing" in reasons else Verdict.DELIVERED
 
 
-def needs_of(stacks: Sequence[StackSpec]) -> dict[str, set[str]]:
-    """For each stack: itself, and the stacks whose networks, configs or secrets it needs, also through others."""
+def needs_of(stacks: Sequence[StackSpec], deliveries: Iterable[DeliveryView | None] = ()) -> dict[str, set[str]]:
+    """For each stack: itself, and the stacks whose networks, configs or secrets it needs, also through others.
+
+    With the last `deliveries`, a stack also needs the one that gives up a domain for it.
+    """
     makers = {ref: stack.name for stack in stacks for ref in declared(stack.contents)}
     needs = {
         stack.name: {stack.name, *(makers[ref] for ref in external(stack.contents) if ref in makers)}
         for stack in stacks
     }
+    for name, rivals in _rivals(stacks, {view.stack: view.hosts for view in deliveries if view}):
+        needs[name] |= rivals
     # The transitive closure, by Warshall's algorithm.
     for between, further in needs.items():
         for needed in needs.values():
             if between in needed:
                 needed.update(further)
     return needs
+
+
+def _rivals(stacks: Sequence[StackSpec], held: Mapping[str, Collection[str]]) -> Iterator[tuple[str, set[str]]]:
+    """Each stack with a new domain, and those of `stacks` that have it now or want it too.
+
+    So a domain is given up before it is taken, and two stacks that both want a free one are refused together.
+    """
+    claimed = {stack.name: hosts_of(stack).union(held.get(stack.name, ())) for stack in stacks}
+    for stack in stacks:
+        domains = {domain for service in stack.contents.services for domain in service.options.domains}
+        if new := domains.difference(held.get(stack.name, ())):
+            yield stack.name, {name for name, hosts in claimed.items() if new & hosts}
 
 
 def held_back(stacks: Sequence[StackSpec], unopened: Mapping[str, str]) -> set[str]:
@@ -90,8 +108,12 @@ def waves(needs: Mapping[str, set[str]]) -> Iterator[list[tuple[str, ...]]]:
 def awaited_first(stacks: Sequence[StackSpec]) -> set[str]:
     """The stacks whose deploys end before the next wave starts.
 
-    A stack with a URL is not among them: the proxy that serves it may be the stack that needs its network.
+    A stack with a domain or URL is not among them: the proxy that serves it may be the stack that needs its network.
     """
     used = {ref for stack in stacks for ref in external(stack.contents)}
     makers = (stack for stack in stacks if declared(stack.contents) & used)
-    return {stack.name for stack in makers if not any(service.options.url for service in stack.contents.services)}
+    return {stack.name for stack in makers if not _is_probed(stack)}
+
+
+def _is_probed(stack: StackSpec) -> bool:
+    return any(service.options.url or service.options.domains for service in stack.contents.services)

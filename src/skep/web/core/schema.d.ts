@@ -154,6 +154,7 @@ export interface DeliveryView {
   confirmed: boolean;
   replaced: string;
   restored: boolean;
+  hosts: Array<string>;
 }
 
 export interface DescriptionView {

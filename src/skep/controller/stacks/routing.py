@@ -1,0 +1,69 @@
+"""Compares the routes of a stack with those of all other services of its Swarm, for admission and for the plan."""
+
+from collections.abc import Iterator, Sequence
+
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.stacks.survey import StackSurvey
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.errors import Fault
+from skep.model.spec import StackSpec
+from skep.model.views import ServicePlanView
+from skep.planner.stacks import domains
+from skep.planner.stacks.clashes import clash_warnings
+from skep.planner.stacks.routes import Reachable, reachable, services_of
+
+
+def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """The reasons why the stack cannot have its domains."""
+    services = survey.spec.contents.services
+    if survey.rollback is None:
+        yield from (fault for service in services for fault in domains.router_faults(service))
+    routed = [service for service in services if service.options.domains]
+    if survey.cluster.kind in CONTAINER_CLUSTERS:
+        yield from (Fault(domains.NO_SWARM, domains.domain_path(service)) for service in routed)
+    elif routed:
+        after = [*services_of(survey.spec), *_other_services(survey)]
+        yield from domains.taken_domains(routed, after, _held_hosts(survey), survey.orphans())
+
+
+def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list[str]:
+    """The plan's notes about clashes and domains. A gap is named only for a service that gets new containers."""
+    if survey.cluster.kind in CONTAINER_CLUSTERS:
+        return []
+    services = survey.spec.contents.services
+    own = services_of(survey.spec)
+    others = _other_services(survey)
+    started = {plan.name for plan in plans if plan.restarts or plan.change == "created"}
+    gaps = (domains.gap_note(service) for service in services if service.body["Name"] in started)
+    return [*clash_warnings(own, others), *domains.domain_warnings(services, [*own, *others]), *filter(None, gaps)]
+
+
+def _other_services(survey: StackSurvey) -> list[Reachable]:
+    """The Swarm's services after the request, apart from those that the stack declares.
+
+    A stack counts as it was last sent, even while it rolls out. So a domain is free once its stack has given it up.
+    """
+    stacks = {stack.name: stack for stack in survey.other_stacks}
+    stacks |= {stack.name: stack for stack in survey.neighbours if isinstance(stack, StackSpec)}
+    declared = [service for stack in stacks.values() for service in services_of(stack)]
+    known = {*(one.name for one in declared), *(one.name for one in survey.workloads), *survey.pruned()}
+
+    def is_leaving(name: str) -> bool:
+        stored = survey.stored.get(name)
+        if stored is None:
+            return False
+        if stored.removed or stored.owner is None or stored.owner.stack == survey.spec.name:
+            return stored.removed
+        return stored.owner.stack not in stacks or stacks[stored.owner.stack].prune
+
+    networks = {network_id: name for name, network_id in survey.network_ids.items()}
+    running = (live for name, live in survey.services.items() if name not in known and not is_leaving(name))
+    return [*declared, *(reachable(live.spec, networks) for live in running)]
+
+
+def _held_hosts(survey: StackSurvey) -> dict[str, set[str]]:
+    """The hosts that each of the stack's services has now: as it runs, or else as it is stored."""
+    before = survey.before
+    stored = services_of(stack_of(before.spec)) if before and not (before.removed or before.fault) else []
+    running = [reachable(survey.services[one.name].spec, {}) for one in survey.workloads if one.name in survey.services]
+    return {service.name: service.hosts for service in (*stored, *running)}

@@ -1,0 +1,160 @@
+"""Checks the `x-skep.domain` of a stack's services against their Swarm, and words the plan's notes about it."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from skep.model.domains import PROXY_NETWORK
+from skep.model.errors import Fault
+from skep.model.json import list_at, object_at, value_at
+from skep.model.routers import has_health_check, implied_labels, router_labels, start_first_obstacle
+from skep.model.stack import ServiceOptions, StackService
+from skep.model.views import FieldView
+from skep.planner.explain.object_problems import listing
+from skep.planner.stacks.routes import Definition, Reachable
+
+NO_PROXY = (
+    f"needs a proxy on the network {PROXY_NETWORK}, but no stack defines that network, and none exists. Deploy the "
+    "stack that `skep init --https EMAIL` writes as stacks/proxy, or give your own Traefik an overlay network with "
+    f"`name: {PROXY_NETWORK}`"
+)
+NO_SWARM = "needs a Swarm. On a plain Engine, write Traefik's labels under `labels`, and use x-skep.url"
+
+
+def domain_path(service: StackService) -> str:
+    """The path of a service's `domain` in a stack file, for a fault."""
+    return f"services.{service.name}.x-skep.domain"
+
+
+# --- Refusals
+
+
+def router_faults(service: StackService) -> Iterator[Fault]:
+    """Find a request whose settings and spec disagree. The reader of stack files never sends one."""
+    options = service.options
+    networks = (value_at(network, "Target") for network in list_at(service.body, "TaskTemplate", "Networks"))
+    if not options.domains:
+        if options.port or options.middlewares:
+            yield Fault("is missing, but the service has a port or middlewares for it", domain_path(service))
+    elif options.schedule:
+        yield Fault("needs a service that runs all the time, but this one has a schedule", domain_path(service))
+    elif not (options.port and _is_routed(service) and PROXY_NETWORK in networks):
+        message = "lacks its port, labels or network in the service's spec. Deploy from the stack file"
+        yield Fault(message, domain_path(service))
+
+
+def without_lost_domains(service: StackService) -> StackService:
+    """The service without its domains, if its spec lacks their labels. Another tool's deploy ignores `x-skep`."""
+    if _is_routed(service):
+        return service
+    return replace(service, options=replace(service.options, domains=(), port=0, middlewares=()))
+
+
+def _is_routed(service: StackService) -> bool:
+    """Whether the service's spec has all labels of its domains."""
+    labels = object_at(service.body, "Labels")
+    generated = router_labels(str(service.body.get("Name")), service.options)
+    return all(labels.get(label) == value for label, value in generated.items())
+
+
+def taken_domains(
+    services: Sequence[StackService],
+    after: Sequence[Reachable],
+    held: Mapping[str, Collection[str]],
+    orphans: Collection[str],
+) -> Iterator[Fault]:
+    """Find the new domains that another service has.
+
+    after: all services of the Swarm after the deploy.
+    held: the hosts that each of `services` has already, by its full name. A clash of those is only a warning, since it
+        must not block the releases of the service that came first.
+    orphans: the stack's services that are in no file.
+    """
+    holders: dict[str, list[Reachable]] = {}
+    for other in after:
+        for host in other.hosts:
+            holders.setdefault(host, []).append(other)
+    for service in services:
+        name = str(service.body["Name"])
+        for domain in service.options.domains:
+            rival = next((other for other in holders.get(domain, ()) if other.name != name), None)
+            if rival and domain not in held.get(name, ()):
+                yield Fault(_taken(domain, rival, is_orphan=rival.name in orphans), domain_path(service))
+
+
+def _taken(domain: str, rival: Reachable, *, is_orphan: bool) -> str:
+    if is_orphan:
+        return (
+            f"{domain} still belongs to {rival.name}, which is in no file. "
+            "Remove that service with `skep stack deploy --prune`"
+        )
+    place = f" in stack {rival.stack}" if rival.stack else ""
+    return (
+        f"{domain} also belongs to {rival.name}{place}, and either could get the other's visitors. Choose another "
+        "domain. To move this one, remove it there: first, or in the same install or push"
+    )
+
+
+# --- Notes
+
+
+def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]) -> Iterator[str]:
+    """Warn of ways around the router, and of middlewares that would turn it off. `after` is as above."""
+    defined = {definition for service in after for definition in service.definitions}
+    for service in services:
+        name = service.body["Name"]
+        options = service.options
+        if ports := _bypassing_ports(service):
+            skipped = "HTTPS and its middlewares" if options.middlewares else "HTTPS"
+            yield (
+                f"warning: {name} also answers on {listing(ports)}, without {skipped}. "
+                "Remove that from `ports`: the proxy does not need it"
+            )
+        for middleware in options.middlewares:
+            short = middleware.removesuffix("@swarm")
+            if "@" not in short and Definition("http", "middleware", short) not in defined:
+                yield (
+                    f"warning: {listing(list(options.domains))} will answer 404, because no service defines the "
+                    f"middleware {short} in its deploy.labels. For one from Traefik's own files, write {short}@file"
+                )
+
+
+def _bypassing_ports(service: StackService) -> list[str]:
+    """The published ports that lead to the same container port as the domains."""
+    found = []
+    for port in map(object_at, list_at(service.body, "EndpointSpec", "Ports")):
+        is_tcp = str(port.get("Protocol") or "tcp").lower() == "tcp"
+        if service.options.domains and is_tcp and port.get("TargetPort") == service.options.port:
+            published = port.get("PublishedPort")
+            found.append(f"port {published}" if published else "a port that Swarm chooses")
+    return found
+
+
+def gap_note(service: StackService) -> str:
+    """Say why releases of a service interrupt its domains. Empty if they do not, or if its file asks for that."""
+    order = value_at(service.body, "UpdateConfig", "Order")
+    is_checked = has_health_check(service.body)
+    if not service.options.domains or order == "stop-first" or (order == "start-first" and is_checked):
+        return ""
+    gap = f"releases of {service.body['Name']} can lose requests to {listing(list(service.options.domains))}"
+    if not order and (obstacle := start_first_obstacle(service.body)):
+        return f"{gap}: with {obstacle}, each old container stops before the new one starts"
+    remedy = "With one, each old container serves until the new one is ready"
+    return f"{gap}, because its file has no `healthcheck`. {remedy}"
+
+
+# --- Fields
+
+
+def without_router(
+    fields: Iterable[FieldView], service: str, before: ServiceOptions, after: ServiceOptions
+) -> list[FieldView]:
+    """The changed fields of a service, without the labels that only repeat a change of its `x-skep` settings."""
+    old = implied_labels(service, before)
+    new = implied_labels(service, after)
+
+    def is_implied(field: FieldView) -> bool:
+        section, _, label = field.field.partition(".")
+        is_generated = section in ("Labels", "ServiceLabels") and (label in old or label in new)
+        return is_generated and (field.old, field.new) == (old.get(label, ""), new.get(label, ""))
+
+    return [field for field in fields if not is_implied(field)]

@@ -1,0 +1,129 @@
+"""Reads from a service's spec how requests reach it: Traefik's labels, and its names on each network."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.routers import ENABLE_LABEL
+from skep.model.spec import StackSpec
+from skep.model.stack import NAMESPACE_LABEL
+
+_DEFINITION = re.compile(r"traefik\.(http|tcp|udp)\.(router|service|middleware)s\.([^.]+)\.(.+)", re.IGNORECASE)
+_HOST = re.compile(r"(?<![!\w])Host\s*\(([^()]*)\)", re.IGNORECASE)
+_QUOTED = re.compile(r"[`\"]([^`\"]*)[`\"]")
+_RULE_TOKEN = re.compile(r"`[^`]*`|\"[^\"]*\"|\|\||[()]")
+_PUNCTUATION = re.compile(r"[\s()&|`\"]")
+_ANY_PATH = "pathprefix/"
+_FALSE = ("false", "f", "0")
+
+
+class Definition(NamedTuple):
+    """A router, service or middleware of Traefik. All services of a Swarm share one set of these names."""
+
+    protocol: str
+    kind: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """A host name in a router's rule.
+
+    condition: the rest of the rule, in a form for comparisons. It is empty if the router takes all of the host.
+    entry_points: empty for Traefik's default ones.
+    """
+
+    host: str
+    condition: str = ""
+    entry_points: frozenset[str] = frozenset()
+
+    def competes_with(self, other: "Route") -> bool:
+        """Whether both take the same requests."""
+        if (self.host, self.condition) != (other.host, other.condition):
+            return False
+        if not (self.entry_points and other.entry_points):
+            return True
+        return not self.entry_points.isdisjoint(other.entry_points)
+
+
+@dataclass(frozen=True, slots=True)
+class Reachable:
+    """A service as proxies and other services find it. `name` is its full name, and `stack` may be empty.
+
+    definitions: the settings of each of its definitions, with their names in lower case.
+    names: its names in Docker's DNS, by network.
+    """
+
+    name: str
+    stack: str
+    definitions: Mapping[Definition, Mapping[str, str]]
+    routes: tuple[Route, ...]
+    names: Mapping[str, frozenset[str]]
+
+    @property
+    def hosts(self) -> set[str]:
+        """The host names for which it takes all requests."""
+        return {route.host for route in self.routes if not route.condition}
+
+
+def reachable(body: JsonObject, network_names: Mapping[str, str]) -> Reachable:
+    """Read a service spec. `network_names` go by ID, since a live spec has only those."""
+    name = str(body.get("Name"))
+    labels = {label: str(value) for label, value in object_at(body, "Labels").items()}
+    definitions = _definitions(labels)
+    routers = (settings for one, settings in definitions.items() if (one.protocol, one.kind) == ("http", "router"))
+    routes = tuple(dict.fromkeys(route for settings in routers for route in _routes(settings)))
+    names = {}
+    for network in list_at(body, "TaskTemplate", "Networks") or list_at(body, "Networks"):
+        target = str(value_at(network, "Target"))
+        aliases = (name, *list_at(network, "Aliases"))
+        names[network_names.get(target, target)] = frozenset(str(alias).lower() for alias in aliases)
+    return Reachable(name, labels.get(NAMESPACE_LABEL, ""), definitions, routes, names)
+
+
+def services_of(stack: StackSpec) -> list[Reachable]:
+    """The services that a stack declares."""
+    return [reachable(service.body, {}) for service in stack.contents.services]
+
+
+def hosts_of(stack: StackSpec) -> frozenset[str]:
+    """The host names that a stack's services take, with `domain` or with labels of their own."""
+    return frozenset(host for service in services_of(stack) for host in service.hosts)
+
+
+def _definitions(labels: Mapping[str, str]) -> dict[Definition, dict[str, str]]:
+    found: dict[Definition, dict[str, str]] = {}
+    for label, value in labels.items():
+        if label.lower() == ENABLE_LABEL and value.lower() in _FALSE:
+            return {}
+        if match := _DEFINITION.fullmatch(label):
+            definition = Definition(match[1].lower(), match[2].lower(), match[3])
+            found.setdefault(definition, {})[match[4].lower()] = value
+    return found
+
+
+def _routes(router: Mapping[str, str]) -> Iterator[Route]:
+    entry_points = frozenset(router.get("entrypoints", "").replace(",", " ").split())
+    for alternative in _alternatives(router.get("rule", "")):
+        rest = _PUNCTUATION.sub("", _HOST.sub("", alternative))
+        condition = "" if rest.lower() == _ANY_PATH else rest
+        for arguments in _HOST.findall(alternative):
+            for host in _QUOTED.findall(arguments):
+                yield Route(host.lower().removesuffix("."), condition, entry_points)
+
+
+def _alternatives(rule: str) -> Iterator[str]:
+    """The parts of a rule between the `||` that no parentheses enclose."""
+    start = 0
+    depth = 0
+    for token in _RULE_TOKEN.finditer(rule):
+        if token[0] == "(":
+            depth += 1
+        elif token[0] == ")":
+            depth -= 1
+        elif token[0] == "||" and depth == 0:
+            yield rule[start : token.start()]
+            start = token.end()
+    yield rule[start:]
