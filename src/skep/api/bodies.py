@@ -63,8 +63,8 @@ class ApplyBody(Body):
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
     generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
     X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects. marks: by
-    stack, a name for its content, which /v1/deliveries returns. noBackup: deploy stacks without the backup of
-    before_release."""
+    stack, a name for its content, which /v1/deliveries returns. A failed deploy with a mark is rolled back if it
+    changed only services with a domain and no volume. noBackup: deploy stacks without the backup of before_release."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)

@@ -1,13 +1,17 @@
-"""The last part of a wait: once all rollouts are over, the URLs of their services must answer."""
+"""The last part of a wait: once all rollouts are over, the URLs of their services must answer.
+
+The server has judged a release by its domains before it calls the stack ready, so a release awaits only `url`s.
+"""
 
 import math
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from urllib.parse import urlencode
 
 from skep.cli.client import Client
+from skep.cli.domain_lines import domains_of
 from skep.cli.output import plain
-from skep.cli.tables import View, url_text
+from skep.cli.tables import View, objects, url_text
 from skep.model.durations import duration_text
 from skep.model.urls import ANSWER_S
 
@@ -17,14 +21,17 @@ class UrlWait:
 
     `pending` has the views of the URLs that the last `probe` has not seen answer, by the awaited key.
 
-    `unprobed` has a warning for each URL of a paused site.
+    `unprobed` has a warning for each URL of a paused site, and `unseen` for each other domain that is in doubt.
+    `releases` are the keys of the stacks that the command has deployed.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, releases: Collection[str] = ()) -> None:
         self._client = client
+        self._releases = releases
         self._since_s = math.inf
         self.pending: dict[str, list[View]] = {}
         self.unprobed: list[str] = []
+        self.unseen: list[str] = []
 
     def probe(self, keys: Iterable[str], views: Mapping[str, View]) -> None:
         """Have the leader probe the URLs of these objects. Without any, the limit starts anew."""
@@ -34,12 +41,15 @@ class UrlWait:
         self._since_s = min(self._since_s, time.monotonic()) if query else math.inf
         self.pending = {}
         self.unprobed = []
+        self.unseen = []
         for key, own in urls.items():
-            for url in (found.get(url["service"], {**url, "state": "unknown"}) for url in own):
+            for url in (found.get(url["service"], _unknown(url)) for url in own):
                 if url["state"] == "paused":
                     self.unprobed.append(f"{url_text(url)}, because it may lead to the old site")
-                elif not (url["state"] == "answering" and url["confirmed"]):
+                elif _is_awaited(url, is_release=key in self._releases):
                     self.pending.setdefault(key, []).append(url)
+                else:
+                    self.unseen += _unseen(url)
 
     @property
     def is_late(self) -> bool:
@@ -54,6 +64,40 @@ class UrlWait:
             lines.append(f"{key} is rolled out, but after {duration_text(ANSWER_S)}:")
             lines += [plain(f"{url['service']}: {_text(url)}. {url['advice']}").rstrip() for url in urls]
         return "\n".join([*lines, f"Nothing was rolled back. To wait again, run `skep wait {' '.join(self.pending)}`."])
+
+
+def probed_views(client: Client) -> list[View]:
+    """The views of all services with a domain or URL, with the results of new probes."""
+    views = [view for view in objects(client.get("/v1/status")) if view.get("url")]
+    query = urlencode([("service", view["name"]) for view in views])
+    found = {url["service"]: url for url in (client.get(f"/v1/urls?{query}") if views else ())}
+    return [{**view, "url": found[view["name"]]} for view in views if view["name"] in found]
+
+
+def _unknown(url: View) -> View:
+    """The view of a URL that the leader has not probed."""
+    domains = [{**domain, "state": "unknown", "isServed": False} for domain in url.get("domains", ())]
+    return {**url, "state": "unknown", "domains": domains}
+
+
+def _is_awaited(url: View, *, is_release: bool) -> bool:
+    """Whether a service's probe holds the wait up. A domain that is new may lack its DNS record, and never does."""
+    domains = url.get("domains", ())
+    routed = [domain for domain in domains if domain.get("isRouted")]
+    if not routed:
+        return not (url["state"] == "answering" and url["confirmed"])
+    if any(domain["state"] != "answering" for domain in domains if domain not in routed):
+        return True
+    return not is_release and not all(domain["isServed"] or domain["isNew"] for domain in routed)
+
+
+def _unseen(url: View) -> list[str]:
+    """A warning for each domain of the service that has not answered, or has done so only through a proxy."""
+    warnings = []
+    for domain in domains_of(url):
+        if domain.state != "answering" or (domain.proxies and domain.through_dns != "answering"):
+            warnings.append(plain(f"{domain.name} {domain.result}. {domain.advice}").rstrip())
+    return warnings
 
 
 def _urls(view: View, views: Mapping[str, View]) -> list[View]:

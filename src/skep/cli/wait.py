@@ -20,6 +20,7 @@ from typing import Any, Protocol
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError, StaleAnswerError
+from skep.cli.failed_release import HISTORY_TIMEOUT_S, aftermath, ways_back
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
 from skep.cli.polling import POLL_S, poll, reject_stale
@@ -203,9 +204,6 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 OBJECTS_PER_S = 100
 """The rate at which a large wait polls its objects. 300 services are polled every 3 s, which adds little load."""
 
-HISTORY_TIMEOUT_S = 2.0
-"""The history only selects the output for a report, so it must not hold that report up."""
-
 AT_REST = ("Ready", "Stopped")
 
 NOT_YET_STABLE = "checking that it stays up"
@@ -221,6 +219,7 @@ class Goal:
 
     count: only the count changed, which also works while paused (W49). own: this command made the change, so the goal
     fails if another change supersedes it. stopped: whether it must be stopped or must run; None accepts either.
+    is_release: the command has started a deploy of a stack.
     """
 
     key: str
@@ -229,6 +228,7 @@ class Goal:
     count: bool = False
     own: bool = False
     stopped: bool | None = None
+    is_release: bool = False
 
 
 DELETIONS = frozenset({"removed", "freed"})
@@ -237,9 +237,13 @@ DELETIONS = frozenset({"removed", "freed"})
 
 def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Goal, ...]:
     """A goal for each change that the server reported. `count` marks a pure scaling."""
-    return tuple(
-        Goal(change["key"], change["generation"], change["change"] in DELETIONS, count, own=True) for change in changes
-    )
+    return tuple(_goal(change, count) for change in changes)
+
+
+def _goal(change: Mapping[str, Any], count: bool) -> Goal:
+    is_release = bool(change.get("stack")) and change["change"] != "unchanged"
+    gone = change["change"] in DELETIONS
+    return Goal(change["key"], change["generation"], gone, count, own=True, is_release=is_release)
 
 
 def check_detach(detach: bool, wait: bool) -> None:
@@ -248,14 +252,17 @@ def check_detach(detach: bool, wait: bool) -> None:
         raise CommandError("--detach cannot be combined with --wait")
 
 
-def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
+def wait_for(
+    client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False, *, names_domains: bool = True
+) -> None:
     """Return once all goals are met. Raises CommandError if a goal fails or the time runs out.
 
     The time starts over after the backup or restore that precedes a deploy of this command.
+    Without `names_domains`, the caller reports the state of the domains.
     """
     began_s = time.monotonic()
     rivals = CompetingChanges(client)
-    urls = UrlWait(client)
+    urls = UrlWait(client, [goal.key for goal in wanted if goal.is_release])
     rows: list[ProgressLine] = []
     prepared_s = began_s
     client.on_stale = reject_stale  # for the histories too
@@ -289,16 +296,19 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             if all(line.done for line in lines):
                 break
             if any(line.failed for line in lines):
-                raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
+                failure = _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
+                failed = [views[line.key] for line in lines if line.failed and line.word in ("Failed", "RolledBack")]
+                raise CommandError("\n".join([str(failure), *aftermath(client, failed, views)]))
             if urls.is_late:
-                raise CommandError(urls.failure())
+                late_views = [views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending]
+                raise CommandError("\n".join([urls.failure(), *ways_back(client, late_views)]))
         else:
             late = f"not done after {duration_text(timeout_s)}"
             messages = {
                 line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}" for line in lines if not line.done
             }
             raise _with_output(client, wanted, views, messages)
-    for warning in urls.unprobed:
+    for warning in (*urls.unprobed, *(urls.unseen if names_domains else ())):
         print(f"skep: warning: {warning}", file=sys.stderr)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))

@@ -63,7 +63,7 @@ class _Service:
 class Urls:
     """Probes the domains of each service in a task of its own, and reports lasting failures as problems.
 
-    No reconcile reads the results, so they cause no rollback or repair.
+    The results cause no repair. `stacks/trials.py` judges releases by those of domains.
     """
 
     def __init__(
@@ -96,6 +96,15 @@ class Urls:
         """The last result. None unless the object has a domain or a URL."""
         service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
         return service.view if service else None
+
+    def probed_s(self, key: Key) -> float:
+        """The monotonic start of the probe that `view` shows."""
+        service = self._services.get(key.name)
+        return service.probed_s if service else -math.inf
+
+    def hurry(self, key: Key) -> None:
+        """Start the workload's next probe without the usual pause."""
+        self._tasks.wake(key.name)
 
     def domains(self) -> list[DomainView]:
         """The last results of all services' domains."""

@@ -660,6 +660,9 @@ class Deploy:
     backup_due: it must not start without a set.
     set_id, set_s, set_repository: the stack's set from before it, or from before the failed release that it follows.
     data_note: a rollback's notice that the data has not gone back, until a user has dealt with that.
+    guarded: the domains that answered before it, or before the failed release that it follows.
+    undoes_if_safe: a failure is rolled back if that can harm no data, even without `rollback_on_failure`.
+    blameless: it has failed for a silent domain that it may not have caused, and is not rolled back.
     """
 
     succeeded: bool = False
@@ -677,6 +680,9 @@ class Deploy:
     set_s: float = 0.0
     set_repository: str = ""
     data_note: str = ""
+    guarded: tuple[str, ...] = ()
+    undoes_if_safe: bool = False
+    blameless: bool = False
 
 
 @dataclass(frozen=True, slots=True)

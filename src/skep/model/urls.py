@@ -90,12 +90,17 @@ class UrlState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProxyView:
-    """The last probe of a domain through the proxy on one node. `node` is that node's name."""
+    """The last probe of a domain through the proxy on one node. `node` is that node's name.
+
+    `status` is that of the response. Without one it is 0, and `fault` is the stage at which the probe ended.
+    """
 
     node: str
     address: str
     answers: bool
     detail: str = ""
+    status: int = 0
+    fault: UrlFault | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +111,8 @@ class DomainView:
     `advice` says what to do. `proxies` is empty for a service that has only a `url`.
     `throughDns` is the state of the probe that follows DNS. It is unknown until that has succeeded once, and `advice`
     then says where to point the name. `hasAnswered`: the name has answered at some time, also under an earlier leader.
+    `isRouted`: it is a `domain`, and no mere `url`. `isServed`: it answers through a proxy, whatever DNS says.
+    `isNew`: it has never answered, and no proxy responds for it, as before its first certificate.
     """
 
     name: str
@@ -116,6 +123,9 @@ class DomainView:
     proxies: tuple[ProxyView, ...] = ()
     through_dns: UrlState = UrlState.UNKNOWN
     has_answered: bool = False
+    is_routed: bool = False
+    is_served: bool = False
+    is_new: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -14,7 +14,7 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.source import Handover, ignore_warnings
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
-from skep.cli.output import say
+from skep.cli.output import flush, say
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.installer import Installer
@@ -23,7 +23,7 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import read_stacks, setup_of
 from skep.installation.surroundings import Program, Surroundings
-from skep.model.errors import Fault, InvalidError
+from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.folder import FolderStack
@@ -38,6 +38,7 @@ def install(
     empty: Sequence[str],
     no_backup: bool,
     any_version: bool,
+    rollback_on_failure: bool,
     **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
@@ -45,6 +46,9 @@ def install(
     Forms the Swarm, runs a server on each manager, and deploys the stacks. Run it again after any change to the
     folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
     repeated. Exits 1 if a step fails, or if a host was skipped. Once a [source] has synced, it deploys no stack.
+
+    A failed release exits 1. It is rolled back if every changed service has a domain and no volume, and no job ran.
+    The last lines say whether each domain answers. A new one that still lacks its DNS record is no failure.
 
     With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
     resume`. It changes no running site, and no host that the folder does not list.
@@ -62,16 +66,11 @@ def install(
     folder = Folder.open(path)
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
-    if (empty or at_s) and not allowed.restore:
-        raise CommandError(f"{'--at' if at_s else '--start-empty'} needs --restore")
-    if any_version and not allowed.restore:
-        raise CommandError("--any-version needs --restore")
+    _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version})
     secrets = Secrets.unlock(folder)
     settings, stacks = _read(folder, secrets)
-    handover = _handover(secrets, settings, allowed)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
-    wheels = wheels or os.environ.get("SKEP_WHEELS")
-    program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
+    program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     leader = ApiLeader(
         machines,
@@ -80,15 +79,38 @@ def install(
         program.build,
         allowed.adopt,
         no_backup=no_backup,
-        handover=handover,
+        rollback_on_failure=rollback_on_failure,
+        handover=_handover(secrets, settings, allowed),
         rebuilder=rebuilder,
     )
-    with closing(leader), interruptible():
+    with closing(leader), interruptible(), _ending_with_domains(leader):
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
         has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
-    say(_result(folder.marker.name, handover, has_changes=has_changes, is_dry=dry_run))
+    say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
+
+
+def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:
+    """Raise CommandError if one of these options is given without --restore."""
+    if not allowed.restore and (given := [name for name, value in options.items() if value]):
+        raise CommandError(f"{given[0]} needs --restore")
+
+
+def _program(wheels: str | None) -> Program:
+    return Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
+
+
+@contextmanager
+def _ending_with_domains(leader: ApiLeader) -> Iterator[None]:
+    """Print the domains before the install's result or error. An interrupted install waits for no probe."""
+    try:
+        yield
+    except SkepError:
+        say(*leader.domain_lines())
+        flush()  # the error goes to stderr, and must come last
+        raise
+    say(*leader.domain_lines())
 
 
 def _run_installer(

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from skep.cli.client import Client, is_outage
 from skep.cli.command_table import WAIT_S
+from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_servers
 from skep.cli.install.machines import Machines
@@ -15,6 +16,7 @@ from skep.cli.install.source import Handover
 from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
 from skep.cli.output import plain
 from skep.cli.polling import reject_stale
+from skep.cli.url_wait import probed_views
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
 from skep.model.installation import HostState
@@ -36,6 +38,7 @@ class ApiLeader:
     build: str
     adopt: bool
     no_backup: bool = field(default=False, kw_only=True)
+    rollback_on_failure: bool = field(default=False, kw_only=True)
     handover: Handover = field(default_factory=Handover, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
@@ -44,6 +47,7 @@ class ApiLeader:
     rebuilder: Rebuilder | None = None
     _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Empty unless this install is a rebuild."""
+    _delivered_by: Client | None = None
 
     def close(self) -> None:
         for client in self._clients.values():
@@ -122,6 +126,7 @@ class ApiLeader:
         require_lock: Callable[[], None],
     ) -> None:
         client = self._client(servers)
+        self._delivered_by = client
         if self.rebuilder and not self._rebuild_plan:
             return  # --restore changes no running site
 
@@ -147,6 +152,15 @@ class ApiLeader:
         failures += self.machines.unready(client, skipped)
         if failures:
             raise CommandError("\n".join(failures))
+
+    def domain_lines(self) -> list[str]:
+        """The domains, and whether each answers now. Empty if the install has not got as far as the stacks."""
+        if self._delivered_by is None:
+            return []
+        try:
+            return domain_lines(probed_views(self._delivered_by))
+        except CommandError as error:
+            return [f"Domains: not checked, because {plain(str(error))}"]
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """Deliver the repositories and the stacks, and return the failures.
@@ -191,6 +205,7 @@ class ApiLeader:
                 told=self._told,
                 skipped=skipped,
                 require_lock=require_lock,
+                rollback_on_failure=self.rollback_on_failure,
             )
         except CommandError as error:
             return [str(error)]

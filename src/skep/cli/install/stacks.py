@@ -7,7 +7,7 @@ folder, and whether it was confirmed. `planner/stacks/delivery.py` decides from 
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from skep.cli.api_requests import quoted
@@ -19,7 +19,7 @@ from skep.cli.polling import poll
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.stack_reader import located
 from skep.cli.stack_tables import plan_lines
-from skep.cli.tables import View, objects, shown_state
+from skep.cli.tables import View, objects, rollback_detail, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
@@ -87,8 +87,13 @@ class _Comparison:
         return judge(self._stacks[name].mark, self._last.get(name), reasons)
 
     def by_hand(self, name: str) -> str:
-        """The change that someone has made since the last delivery, if any."""
-        return plain(self._last[name].replaced) if name in self._last else ""
+        """The change that someone has made since the last delivery, if any. A rollback by skep is none."""
+        return plain(self._last[name].replaced) if name in self._last and not self._undone(name) else ""
+
+    def _undone(self, name: str) -> str:
+        """Describe skep's rollback of the stack's last deploy, if there was one."""
+        view = self._views.get(f"stack/{name}")
+        return rollback_detail(view) if view else ""
 
     def swap_warnings(self, client: Client) -> Iterator[str]:
         """Warn if the folder lacks a stack that has data, and gives another one empty volumes, as a rename does."""
@@ -136,18 +141,21 @@ class _Comparison:
             yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
 
     def abandoned(self) -> list[str]:
-        """A failure for each stack that was changed by hand before its deploy from the folder had succeeded.
+        """A failure for each stack that was changed or rolled back before its deploy from the folder had succeeded.
 
-        A rollback by hand stays, but does not turn the failed deploy into a success.
+        A rollback stays, so that the next install causes no second outage. It does not make the deploy a success.
         """
         return [
             f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
-            f"Correct its files, or try them again: `{self._command(name)}`"
+            f"Correct its files, or try them again: `{self._command(name)}"
+            + (" --rollback-on-failure`" if self._undone(name) else "`")
             for name, verdict in self.verdicts.items()
             if verdict is Verdict.ABANDONED
         ]
 
     def _kept(self, name: str) -> str:
+        if undone := self._undone(name):
+            return undone
         change = self.by_hand(name) or "deployed with another tool"
         return f"changed by hand ({change}), which stays until the folder changes this stack"
 
@@ -283,12 +291,16 @@ def deliver_stacks(
     skipped: Collection[str] = (),
     require_lock: Callable[[], None] = lambda: None,
     is_rebuild: bool = False,
+    rollback_on_failure: bool = False,
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
     A stack that fails holds back no other. Raises one CommandError for all that were not seen to succeed. In a
     rebuild the server orders the stacks' starts, so all are sent at once and restore together.
+    Without `rollback_on_failure`, the server rolls a failed deploy back only if that can harm no data.
     """
+    if rollback_on_failure:
+        stacks = [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
     deploys = _Deploys(client, timeout_s, _options(adopt, no_backup), told)
     found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped))
     first = set() if is_rebuild else awaited_first(found.specs)
@@ -345,7 +357,7 @@ class _Deploys:
     def finish(self, stack: FolderStack, goal: Goal) -> None:
         """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""
         with self.noting_failure(""):
-            wait_for(self._client, [goal], self._timeout_s)
+            wait_for(self._client, [goal], self._timeout_s, names_domains=False)
             route = f"/v1/deliveries/{quoted(stack.spec.name)}/confirm"
             self.with_retries(lambda: self._client.post(route, {"mark": stack.mark}))
 

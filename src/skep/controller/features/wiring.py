@@ -23,6 +23,7 @@ from skep.controller.features.urls import UrlFeature
 from skep.controller.source.observation import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
+from skep.controller.stacks.trials import DomainAccess
 from skep.planner.explain.installed_problems import in_installation
 
 
@@ -99,6 +100,7 @@ def _connect(features: Features) -> None:
     _connect_clusters(features.core)
     _connect_data(features)
     _connect_deploy_gates(features)
+    _connect_trials(features)
     _connect_status(features)
 
 
@@ -126,6 +128,7 @@ def _connect_deploy_gates(features: Features) -> None:
     core = features.core
     gates = features.objects.stack_gates
     sets = features.sets.transfers
+    gates.append(features.objects.trials.gate)  # the domains that answer, before a backup stops any
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore
     release_backups = ReleaseBackups(
@@ -133,6 +136,12 @@ def _connect_deploy_gates(features: Features) -> None:
     )
     gates.append(release_backups.gate)  # the backup before a release
     gates.append(sets.gate)  # a running dump or restore
+
+
+def _connect_trials(features: Features) -> None:
+    """Let a deploy end only once its domains answer."""
+    urls = features.urls.urls
+    features.objects.trials.domains = DomainAccess(urls.view, urls.probed_s, urls.hurry)
 
 
 def _connect_status(features: Features) -> None:

@@ -21,6 +21,7 @@ from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.survey import StackSurvey, Surveyor
+from skep.controller.stacks.trials import Trials
 from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
@@ -98,6 +99,7 @@ class StackKind(KindHandler):
         )
         self._transfers = transfers
         self.gates: list[Gate] = []
+        self.trials = Trials(parts.catalog, parts.observations, parts.clock)
         self._reconciler: StackReconciler | None = None
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
@@ -122,6 +124,7 @@ class StackKind(KindHandler):
             parts.event_log,
             clusters,
             workloads,
+            self.trials,
             parts.clock,
             parts.rng,
             parts.late_calls.hold,

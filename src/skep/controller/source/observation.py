@@ -12,7 +12,7 @@ from skep.controller.urls import Urls
 from skep.model.delivery import DeliveryView
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.urls import UrlState
+from skep.model.urls import UrlState, UrlView
 from skep.model.views import KeyView
 from skep.planner.explain.messages import STOPPED
 from skep.planner.source.progress import StackState, StackStates
@@ -55,19 +55,29 @@ class StackObserver:
         delivery = self.deliveries.view(document)
         state = _with_rollout(_from_history(document, delivery), document, view)
         if state.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
-            return replace(state, silent_urls=await self._silent_urls(view))
+            return await self._with_urls(state, view)
         return state
 
-    async def _silent_urls(self, view: KeyView) -> str:
-        """Probe the stack's URLs, and list those that are not yet confirmed to answer."""
+    async def _with_urls(self, state: StackState, view: KeyView) -> StackState:
+        """Probe the stack's URLs, and add those that have yet to answer. The deploy itself has judged the domains."""
         urls = await self.urls.probe(
             {row.id for row in view.members if row.wanted and row.life != ServiceState.ORPHANED}
         )
-        return ", ".join(
-            url.url if url.state is UrlState.ANSWERING else f"{url.url} ({url.detail or url.state})"
-            for url in urls
-            if not (url.state is UrlState.ANSWERING and url.confirmed)
-        )
+        domains = (domain for url in urls for domain in url.domains)
+        unseen = ", ".join(domain.name for domain in domains if domain.is_routed and not domain.is_served)
+        remarks = (state.remark, unseen and f"not seen to answer at its deploy: {unseen}")
+        silent_urls = ", ".join(filter(None, map(_silence, urls)))
+        return replace(state, silent_urls=silent_urls, remark="; ".join(filter(None, remarks)))
+
+
+def _silence(url: UrlView) -> str:
+    """Describe a service's `url` if it is not yet confirmed to answer. Empty for a service with only domains."""
+    own = next((domain for domain in url.domains if not domain.is_routed), None)
+    if own is None:
+        return ""
+    if own.state is not UrlState.ANSWERING:
+        return f"{url.url} ({own.detail or own.state})"
+    return "" if url.confirmed or len(url.domains) > 1 else url.url
 
 
 def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> StackState:

@@ -24,6 +24,7 @@ from skep.controller.repository.stack_history import adopts, current_deploy, dif
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.rollbacks import restored
+from skep.controller.stacks.trials import Trials, release_of
 from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
@@ -35,6 +36,7 @@ from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
+from skep.planner.releases.changes import NO_SUCCESS
 from skep.planner.stacks.before_release import settles_data
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
@@ -138,6 +140,7 @@ class StackReconciler:
         event_log: EventLog,
         clusters: StackClusters,
         workloads: WorkloadAccess,
+        trials: Trials,
         clock: Clock,
         rng: random.Random,
         lingers: Callable[[Key], str] = lambda key: "",
@@ -149,6 +152,7 @@ class StackReconciler:
         self._lingers = lingers
         self._clusters = clusters
         self._workloads = workloads
+        self._trials = trials
         self._clock = clock
         self._rng = rng
         self.owned = OwnedWorkloads(catalog)
@@ -207,9 +211,10 @@ class StackReconciler:
             await self._mark_failed_services(document, plan)
         document = await self._note_late_failures(document, check.cluster, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
-            document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
+            deploy = replace(deploy, failed=True, blameless=plan.is_blameless)
+            document = await self._catalog.set_deploy(document, deploy, self._records.term)
         may_roll_back = plan.failure and not (deployed_elsewhere(facts) or facts.awaits_start or facts.gated.failure)
-        if may_roll_back and await self._roll_back(document, plan.failure):
+        if may_roll_back and await self._roll_back(document, facts, plan.failure):
             return ReconcileResult(0.0)
         await self._act(document, check, plan)
         if plan.ready and not facts.awaits_start:
@@ -239,7 +244,20 @@ class StackReconciler:
             if view.observed_age_s >= view.unproven_s:
                 self._workloads.changed(workload_key(key.name, service))
         awaits_user = not facts.removed and (plan.failure or facts.paused or (plan.ready and facts.awaits_start))
-        return None if awaits_user and not unproven else POLL_S
+        if not awaits_user:
+            self._hurry_trial(key, facts)
+        if not awaits_user or unproven:
+            return POLL_S
+        return CLUSTER_AGE_S if facts.trial.statuses else None  # no event reports that a domain answers again
+
+    def _hurry_trial(self, key: Key, facts: StackFacts) -> None:
+        """Have the services on trial observed and probed again. No event reports a crash on another node."""
+        for service in facts.services:
+            view = service.view
+            if service.name in facts.trial.statuses and view and view.observed_age_s >= POLL_S:
+                self._workloads.changed(workload_key(key.name, service.name))
+            if service.name in facts.trial.statuses and view and view.converged:
+                self._trials.domains.hurry(workload_key(key.name, service.name))
 
     # --- Observing
 
@@ -339,7 +357,8 @@ class StackReconciler:
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = await self.owned.facts(document, cluster, owned, views)
         generation, gated = self._gated.get(document.key, (0, OPEN))
-        return StackFacts(
+        has_no_target = stack_of(document.spec).rollback_on_failure and not any(successful(document))
+        facts = StackFacts(
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
             data_note=deploy.data_note,
             vanished=removal_hold(document.key.name) if has_vanished else "",
@@ -354,10 +373,13 @@ class StackReconciler:
             stopped=document.stopped is not None,
             succeeded=deploy.succeeded,
             restores=deploy.restores,
-            cannot_undo=stack_of(document.spec).rollback_on_failure and not any(successful(document)),
+            cannot_undo=NO_SUCCESS if has_no_target else "",
             undone=document.history[0].why if is_automatic(document) else "",
             conditions=_conditions_of(document, record),
         )
+        if not self._trials.applies(document):
+            return facts
+        return self._trials.judged(document, facts, release_of(document, cluster, await self._images(document)))
 
     async def _images(self, document: SpecDocument) -> tuple[ServiceImage, ...]:
         """The images that the declared services are pinned to now."""
@@ -483,11 +505,15 @@ class StackReconciler:
         deploy = replace(deploy, failed_later=tuple(sorted({*deploy.failed_later, *one_shots})))
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
-    async def _roll_back(self, document: SpecDocument, failure: str) -> bool:
+    async def _roll_back(self, document: SpecDocument, facts: StackFacts, failure: str) -> bool:
         """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""
         spec = stack_of(document.spec)
         target = next(iter(successful(document)), None)
-        if not spec.rollback_on_failure or document.paused or current_deploy(document).restores or target is None:
+        failed = current_deploy(document)
+        is_asked = spec.rollback_on_failure or (failed.undoes_if_safe and self._trials.applies(document))
+        if not is_asked or facts.cannot_undo or failed.blameless:
+            return False
+        if document.paused or failed.restores or target is None:
             return False
         if not differs(target, document, await self._images(document)):
             return False
@@ -536,6 +562,7 @@ class StackReconciler:
     async def _forget(self, key: Key) -> None:
         self._checks.pop(key, None)
         self._gated.pop(key, None)
+        self._trials.forget(key)
         self._clusters.objects.forget(key)
         await self._records.confirm(key)
         await self._records.erase(key)

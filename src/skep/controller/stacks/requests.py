@@ -232,6 +232,7 @@ class StackRequests:
             mark = options.marks.get(spec.name)
             delivery = None
             if mark:
+                deploy = replace(deploy, undoes_if_safe=True)
                 delivery = Delivery(mark, await compute_off_loop([spec], lambda: contents_hash(to_json(survey.spec))))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 if plan.change == "unchanged":

@@ -30,7 +30,7 @@ class Verdict(Enum):
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()
-    """Like REPLACED, but the folder's version was never seen to succeed."""
+    """Like REPLACED, but the folder's version was never seen to succeed. skep itself may have rolled it back."""
 
     @property
     def deploys(self) -> bool:

@@ -5,7 +5,7 @@ workloads then roll out and heal by themselves.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from skep.model.lifecycle import Stop
@@ -126,13 +126,34 @@ OPEN = Gated()
 
 
 @dataclass(frozen=True, slots=True)
+class ServiceStatus:
+    """A service's state, and the reason for it."""
+
+    state: ServiceState
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The state of the check of a release's domains, from `trials.py`.
+
+    statuses: those of the services that have not passed. is_blamed: the release has caused one of their failures.
+    unseen: the domains that have passed without an answer, because no proxy has ever served them.
+    """
+
+    statuses: Mapping[str, ServiceStatus] = field(default_factory=dict)
+    is_blamed: bool = False
+    unseen: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class StackFacts:
     """The inputs of a stack's plan. All times are wall times.
 
     stopped: the stack is stopped as a whole.
     succeeded: all services of this generation were ready once.
     restores: the generation that this deploy rolls back to, or 0.
-    cannot_undo: a rollback on failure was requested, but no earlier deploy has succeeded.
+    cannot_undo: the reason why a failure is not rolled back, although that was requested.
     undone: the failure that made skep roll back, if any.
     conditions: those of the previous plan, if it was for this generation.
     removed_elsewhere: the services that another tool has removed during this generation.
@@ -149,13 +170,14 @@ class StackFacts:
     stopped: bool = False
     succeeded: bool = False
     restores: int = 0
-    cannot_undo: bool = False
+    cannot_undo: str = ""
     undone: str = ""
     conditions: tuple[Condition, ...] = ()
     removed_elsewhere: frozenset[str] = frozenset()
     vanished: str = ""
     gated: Gated = OPEN
     data_note: str = ""
+    trial: Trial = Trial()
 
     @property
     def awaits_start(self) -> bool:
@@ -164,19 +186,12 @@ class StackFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceStatus:
-    """A service's state, and the reason for it."""
-
-    state: ServiceState
-    detail: str = ""
-
-
-@dataclass(frozen=True, slots=True)
 class StackPlan:
     """The next steps and the status of a stack. Services go by their short names, unmanaged ones by their full names.
 
     ready: all declared services are ready, completed or stopped, and nothing is left to remove.
     failure: the reason why this deploy has failed, if it has.
+    is_blameless: its only failures are silent domains that it may not have caused.
     """
 
     services: Mapping[str, ServiceStatus]
@@ -186,19 +201,26 @@ class StackPlan:
     ready: bool = False
     failure: str = ""
     conditions: tuple[Condition, ...] = ()
+    is_blameless: bool = False
 
 
 def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     """Plan the next steps. A failed deploy takes no more steps, but still succeeds if its services become ready."""
-    states = {service.name: _status(facts, service, wall_s) for service in facts.services}
+    # Dependencies go by the rollouts alone, because a domain may need the services that wait for its own.
+    rollouts = {service.name: _status(facts, service, wall_s) for service in facts.services}
+    states = {name: _on_trial(status, facts.trial.statuses.get(name)) for name, status in rollouts.items()}
+    is_blameless = bool(_named(states, ServiceState.FAILED)) and not (
+        facts.trial.is_blamed or _named(rollouts, ServiceState.FAILED)
+    )
     unmanaged = facts.cluster.unmanaged if facts.prune and not facts.succeeded else ()
     hold = facts.cluster.hold or facts.cluster.object_error or facts.gated.hold or facts.gated.failure
     is_up = all(status.state in (*UP, ServiceState.STOPPED, ServiceState.ORPHANED) for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
-    failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s)
-    waits = {s.name: _awaited(facts, s, states) for s in facts.services if states[s.name].state is ServiceState.WAITING}
+    failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s, is_blameless)
+    unreached = (service for service in facts.services if states[service.name].state is ServiceState.WAITING)
+    waits = {service.name: _awaited(facts, service, rollouts) for service in unreached}
     states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
-    plan = StackPlan(states, ready=ready, failure=failure)
+    plan = StackPlan(states, ready=ready, failure=failure, is_blameless=is_blameless)
     is_paused = facts.paused and not facts.removed
     if not (hold or failure or is_paused):
         leaving = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
@@ -232,6 +254,14 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     if view.stopped and not any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
         return _stop_status(view)
     return _workload_status(facts, view, service.written_s, wall_s)
+
+
+def _on_trial(rollout: ServiceStatus, trial: ServiceStatus | None) -> ServiceStatus:
+    """The status of a service with its trial. A rollout that is under way yields only to a failure."""
+    if trial is None or rollout.state not in (*UP, ServiceState.DEPLOYING):
+        return rollout
+    is_rolled_out = rollout.state in UP or rollout == ServiceStatus(ServiceState.DEPLOYING, _MONITORING)
+    return trial if is_rolled_out or trial.state is ServiceState.FAILED else rollout
 
 
 def _stopped_job(facts: StackFacts, service: ServiceFacts) -> str:
@@ -365,7 +395,7 @@ def _is_met(facts: StackFacts, dependency: Dependency, view: KeyView | None, sta
 # --- Failure
 
 
-def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: float) -> str:
+def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: float, is_blameless: bool) -> str:
     """The reason why this deploy has failed, or "". An earlier failure stays."""
     before = {condition.reason: condition for condition in facts.conditions}
     if ended := before.get(DEPLOY_FAILED) or before.get(DEPLOYED_ELSEWHERE):
@@ -380,7 +410,7 @@ def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: flo
     can_continue = facts.restores or all(_is_optional(name, facts.services) for name in failed)
     if not failed or (can_continue and _named(states, ServiceState.WAITING)):
         return ""
-    note = " (not rolled back: no earlier deploy has succeeded)" if facts.cannot_undo else ""
+    note = f" (not rolled back: {facts.cannot_undo})" if facts.cannot_undo and not is_blameless else ""
     return _explained(states, failed) + note
 
 
@@ -529,6 +559,8 @@ def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
     if plan.ready and not (facts.succeeded or facts.awaits_start):
         stopped = ", ".join(_named(plan.services, ServiceState.STOPPED))
         exceptions = f", or stopped: {stopped}" if stopped else ""
+        if facts.trial.unseen:
+            exceptions += f". Not yet seen to answer: {', '.join(facts.trial.unseen)}"
         yield EventText("Deployed", f"{generation}: all services are ready{exceptions}")
     for condition in plan.conditions:
         if (

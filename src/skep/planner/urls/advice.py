@@ -56,13 +56,27 @@ _OF_DOMAINS: dict[UrlFault | int, str] = {
 def serving_advice(result: Result) -> str:
     """The advice for a target that is not served."""
     if result.witness:
-        return proxy_advice(result.target.check, result.witness)
+        return _record_advice(result, result.witness) or proxy_advice(result.target.check, result.witness)
     if result.target.is_routed:
         return _NO_PROXY if result.inside == () else "skep cannot read the Swarm, so it knows no proxy to ask."
     if result.working:
         return way_advice(result)
     logged = [one for one in result.failing if one.logged and result.outside.fault is UrlFault.CERTIFICATE]
     return proxy_advice(result.target.check, logged[0]) if logged else url_advice(result.target.check, result.outside)
+
+
+def _record_advice(result: Result, witness: ProxyReply) -> str:
+    """The advice for a domain for which no proxy has a certificate, if DNS does not lead to one of them."""
+    outside = result.outside
+    leads_elsewhere = outside.fault in (UrlFault.NAME, UrlFault.CONNECTION) or bool(outside.status)
+    if witness.reply.fault is not UrlFault.CERTIFICATE or result.target.check.connect_to or not leads_elsewhere:
+        return ""
+    hosts = ", ".join(f"{one.proxy.node} ({one.proxy.address})" for one in result.failing)
+    advice = (
+        f"DNS led skep to no proxy, and a certificate needs that. Point it at a host with a proxy: {hosts}. Then "
+        f"restart the proxy so that it orders the certificate again: `skep workload restart {witness.proxy.service}`."
+    )
+    return f"{advice} {witness.proxy.node} logged: {witness.logged}" if witness.logged else advice
 
 
 def url_advice(check: UrlCheck, reply: UrlReply) -> str:

@@ -10,7 +10,7 @@ from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlReply, UrlSt
 from skep.planner.explain.object_problems import listing
 from skep.planner.urls.advice import proxy_advice, serving_advice, url_advice, way_advice
 from skep.planner.urls.disruptions import OUTAGE_WORDS
-from skep.planner.urls.targets import Result, Target
+from skep.planner.urls.targets import ProxyReply, Result, Target
 from skep.planner.urls.watch import Watch, failure_of, labels_digest
 
 CAUSES_MAX = 3
@@ -44,7 +44,10 @@ def url_view(spec: WorkloadSpec, targets: tuple[Target, ...], watch: Watch) -> U
 def _unprobed(service: str, target: Target, state: UrlState, watch: Watch) -> DomainView:
     """The view of a target without a result. A problem that an earlier leader has stored still holds."""
     record = watch.record
-    view = DomainView(target.name, state, has_answered=target.name in record.answered)
+    has_answered = target.name in record.answered
+    view = DomainView(
+        target.name, state, has_answered=has_answered, is_routed=target.is_routed, is_new=not has_answered
+    )
     if state is UrlState.STOPPED:
         return replace(view, cause=f"{service} {OUTAGE_WORDS[state]}")
     if record.failure and target.name in record.down:
@@ -57,17 +60,18 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
     through_dns = UrlState.UNKNOWN
     if target.name in watch.record.reached:
         through_dns = UrlState.ANSWERING if result.is_reached else UrlState.FAILING
-    proxies = (
-        ProxyView(one.proxy.node, one.proxy.address, target.check.is_answer(one.reply), one.reply.detail)
-        for one in result.inside or ()
-    )
+    proxies = [_proxy_view(target, one) for one in result.inside or ()]
+    has_answered = target.name in watch.record.answered
     view = DomainView(
         target.name,
         watch.state_of(result),
         result.reply.detail,
         proxies=tuple(proxies) if target.is_routed else (),
         through_dns=through_dns,
-        has_answered=target.name in watch.record.answered,
+        has_answered=has_answered,
+        is_routed=target.is_routed,
+        is_served=result.is_served,
+        is_new=not (has_answered or any(proxy.status for proxy in proxies)),
     )
     if watch.is_down(result):
         reply, advice = failure_of(result)
@@ -77,6 +81,12 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
         return replace(view, advice=serving_advice(result))
     dns_advice = "" if result.is_reached else way_advice(result, is_new=True)
     return replace(view, advice=_lagging_advice(result) or dns_advice)
+
+
+def _proxy_view(target: Target, one: ProxyReply) -> ProxyView:
+    reply = one.reply
+    answers = target.check.is_answer(reply)
+    return ProxyView(one.proxy.node, one.proxy.address, answers, reply.detail, reply.status, reply.fault)
 
 
 def _detail(result: Result) -> str:

@@ -217,6 +217,9 @@ export interface DomainView {
   proxies: Array<ProxyView>;
   throughDns: UrlState;
   hasAnswered: boolean;
+  isRouted: boolean;
+  isServed: boolean;
+  isNew: boolean;
 }
 
 export interface DrainBody {
@@ -676,6 +679,8 @@ export interface ProxyView {
   address: string;
   answers: boolean;
   detail: string;
+  status: number;
+  fault: UrlFault | null;
 }
 
 export interface RebuildBody {
@@ -1386,6 +1391,8 @@ export interface UnmanagedStackView {
   id: string;
   command: string;
 }
+
+export type UrlFault = "name" | "connection" | "certificate" | "response";
 
 export type UrlState = "unknown" | "answering" | "failing" | "stopped" | "halted" | "paused";
 

@@ -1,0 +1,92 @@
+"""Finds what a release changes of each service, and whether skep may take it back unasked.
+
+A release is all that was deployed since the last success, because a rollback undoes all of that.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Flag, auto
+
+from skep.model.spec import WorkloadSpec
+from skep.planner.render.stack_service import origin_of
+from skep.planner.stacks.on_engine import with_restart
+from skep.planner.urls.watch import labels_digest
+
+NO_SUCCESS = "no earlier deploy has succeeded"
+
+Services = Mapping[str, WorkloadSpec]
+"""The workloads of a stack's revision, by the short names of their services."""
+
+
+class Change(Flag):
+    """The parts of a service that a release changes. A new config or secret changes the containers that mount it."""
+
+    NONE = 0
+    CONTAINERS = auto()
+    LABELS = auto()
+    OTHER = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """The revisions of a stack since its last successful deploy.
+
+    before: the services of that deploy. Empty if there was none.
+    since: those of each later revision, newest first.
+    renewed: the services that get new containers from the same spec: a tag has moved, or a failed job runs again.
+    """
+
+    before: Services
+    since: Sequence[Services]
+    renewed: Collection[str] = ()
+
+    def versions(self, service: str) -> list[WorkloadSpec]:
+        """The specs that the service has had since the last success, and in it."""
+        return [services[service] for services in (*self.since, self.before) if service in services]
+
+    def changes(self) -> dict[str, Change]:
+        """The changed services. One that has only left the file is not among them."""
+        found = dict.fromkeys(self.renewed, Change.CONTAINERS)
+        for services in self.since:
+            for name, spec in services.items():
+                found[name] = found.get(name, Change.NONE) | _change(self.before.get(name), spec)
+        return {name: found[name] for name in sorted(found) if found[name]}
+
+
+def _change(old: WorkloadSpec | None, new: WorkloadSpec) -> Change:
+    if old is None:
+        return Change.CONTAINERS | Change.LABELS
+    before = origin_of(old)
+    after = origin_of(new)
+    change = Change.NONE
+    if before.body.get("TaskTemplate") != after.body.get("TaskTemplate") or before.engine_only != after.engine_only:
+        change |= Change.CONTAINERS
+    if labels_digest(old) != labels_digest(new):
+        change |= Change.LABELS
+    return change or (Change.OTHER if before.body != after.body or old.count != new.count else Change.NONE)
+
+
+def rollback_obstacle(release: Release) -> str:
+    """The reason why only a user may roll the release back, or "".
+
+    An old version may damage data that a new one has migrated. So skep takes back only services that keep no data,
+    and whose result a domain shows.
+    """
+    if not release.before:
+        return NO_SUCCESS
+    changed = {name: release.versions(name) for name in release.changes()}
+    for name, versions in changed.items():
+        if any(with_restart(spec).restart.is_one_shot or spec.schedule for spec in versions):
+            return f"the job {name} may have changed data"
+    for name, versions in changed.items():
+        if any(map(_has_volume, versions)):
+            return f"{name} has changed, and has a volume"
+    for name, versions in changed.items():
+        if not origin_of(versions[0]).options.domains:
+            return f"{name} has changed, and has no domain"
+    return ""
+
+
+def _has_volume(spec: WorkloadSpec) -> bool:
+    """Whether the service mounts a volume, or a host's folder that it may write to."""
+    return any(mount.type == "volume" or (mount.type != "tmpfs" and not mount.read_only) for mount in spec.mounts)

@@ -1,0 +1,202 @@
+"""Judges a release by its domains.
+
+The *trial* is the last part of a deploy: each changed service with a domain must stay up, and the stack's domains
+must answer through a proxy. A domain is *guarded* if it answered before the release. Only such a domain, or a crash,
+can cause a rollback. The probe through DNS plays no part.
+"""
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from skep.model.durations import duration_text
+from skep.model.urls import ANSWER_S, DomainView, UrlFault, UrlState
+from skep.planner.releases.changes import Change
+from skep.planner.stacks.deploy import ServiceState, ServiceStatus, Trial
+from skep.planner.urls.watch import PROXY_LAG_S
+
+STAY_UP_S = 15.0
+"""New containers must stay up for this long after the rollout, so that a crash after 10 s fails the release."""
+
+SILENCE_S = 60.0
+"""A guarded domain may fail for this long after the rollout. Without a health check, the program may still start."""
+
+CERTIFICATE_S = 30.0
+"""The wait for a domain's first certificate. None comes while its DNS record is missing, so that is no failure."""
+
+_WATCH_S = {Change.CONTAINERS: STAY_UP_S, Change.LABELS: PROXY_LAG_S}
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A service whose domains the trial checks. `name` is its short name.
+
+    change: what the release changes of it.
+    is_up: it has converged on this deploy's spec, as of the observation at the monotonic time `seen_s`.
+    crash: the error of the last crash that counts against the release, if any.
+    probed_s: the monotonic start of the probes that `domains` show.
+    """
+
+    name: str
+    change: Change
+    domains: tuple[DomainView, ...]
+    is_up: bool = False
+    seen_s: float = -math.inf
+    crash: str = ""
+    probed_s: float = -math.inf
+
+
+@dataclass(frozen=True, slots=True)
+class TrialFacts:
+    """The inputs of a trial. `is_rolled_out`: all services of the stack have converged on this deploy."""
+
+    candidates: tuple[Candidate, ...]
+    guarded: frozenset[str]
+    is_rolled_out: bool
+    now_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class TrialTimes:
+    """The monotonic times since which each state has lasted. A new leader starts them anew.
+
+    up_s: by service. silent_s: by domain, for a failure that nothing but the release explains.
+    """
+
+    rolled_out_s: float = math.inf
+    up_s: Mapping[str, float] = field(default_factory=dict)
+    silent_s: Mapping[str, float] = field(default_factory=dict)
+
+
+def is_guarded(domain: DomainView) -> bool:
+    """Whether a release that starts now must keep the domain answering. A new leader may not have probed it yet."""
+    if domain.proxies:
+        return any(proxy.answers for proxy in domain.proxies)
+    return domain.is_served or (domain.state is UrlState.UNKNOWN and domain.has_answered)
+
+
+def advanced(times: TrialTimes, facts: TrialFacts) -> TrialTimes:
+    """The times after another look at the stack."""
+    now_s = facts.now_s
+    up_s = {one.name: times.up_s.get(one.name, now_s) for one in facts.candidates if one.is_up}
+    if not facts.is_rolled_out:
+        return TrialTimes(up_s=up_s)
+    silent = (domain.name for one in facts.candidates for domain in one.domains if _is_unexplained(domain))
+    return TrialTimes(min(times.rolled_out_s, now_s), up_s, {name: times.silent_s.get(name, now_s) for name in silent})
+
+
+def judge_trial(facts: TrialFacts, times: TrialTimes) -> Trial:
+    """The state of each service that has not passed, and the domains that have passed without an answer."""
+    statuses = {}
+    is_blamed = False
+    unseen: list[str] = []
+    for candidate in facts.candidates:
+        if failure := _own_failure(candidate, facts, times):
+            statuses[candidate.name] = ServiceStatus(ServiceState.FAILED, failure)
+            is_blamed = True
+        elif status := _open_status(candidate, facts, times):
+            statuses[candidate.name] = status
+        elif candidate.change:
+            unseen += (domain.name for domain in candidate.domains if not domain.is_served)
+    return Trial(statuses, is_blamed, tuple(unseen))
+
+
+def _is_unexplained(domain: DomainView) -> bool:
+    """Whether a running proxy gives no answer, and neither its certificate nor a known event explains that."""
+    has_proxy = any(proxy.fault is not UrlFault.CERTIFICATE for proxy in domain.proxies)
+    is_excused = bool(domain.cause) or domain.state in (UrlState.HALTED, UrlState.STOPPED)
+    return has_proxy and not (domain.is_served or is_excused)
+
+
+def _watch_s(candidate: Candidate) -> float:
+    return max((watch_s for change, watch_s in _WATCH_S.items() if change in candidate.change), default=0.0)
+
+
+def _watch_end_s(candidate: Candidate, times: TrialTimes) -> float:
+    return times.up_s.get(candidate.name, math.inf) + _watch_s(candidate)
+
+
+def _own_failure(candidate: Candidate, facts: TrialFacts, times: TrialTimes) -> str:
+    """The failure that the release has caused, or "". A service that stays up after its crash has recovered."""
+    if candidate.crash and candidate.seen_s < _watch_end_s(candidate, times) + STAY_UP_S:
+        return f"a new container has crashed: {candidate.crash}"
+    for domain in candidate.domains:
+        if domain.name in facts.guarded and candidate.probed_s - times.silent_s.get(domain.name, math.inf) >= SILENCE_S:
+            return f"{domain.name} has not answered for {duration_text(SILENCE_S)} since the rollout: {_reply(domain)}"
+    return ""
+
+
+def _open_status(candidate: Candidate, facts: TrialFacts, times: TrialTimes) -> ServiceStatus | None:
+    """The status of a service that the trial still waits for, or has given up on. None if it has passed."""
+    end_s = _watch_end_s(candidate, times)
+    if _watch_s(candidate) and candidate.seen_s < end_s:
+        return _waiting(_watch_text(candidate))
+    if not facts.is_rolled_out:
+        return _waiting("waits for the other services, to check its domains") if candidate.change else None
+    waited_s = facts.now_s - times.rolled_out_s
+    if awaited := next(_awaited(candidate, facts, waited_s), None):
+        if waited_s >= ANSWER_S and not (awaited.name in facts.guarded and awaited.name in times.silent_s):
+            return ServiceStatus(ServiceState.FAILED, _unseen_text(awaited, facts))
+        return _waiting(_awaited_text(awaited, facts))
+    return _unprobed_status(candidate, facts, max(end_s, times.rolled_out_s))
+
+
+def _unprobed_status(candidate: Candidate, facts: TrialFacts, since_s: float) -> ServiceStatus | None:
+    """The status of a service whose domains have not been probed since `since_s`, or else None."""
+    checked = [domain.name for domain in candidate.domains if candidate.change or domain.name in facts.guarded]
+    if not checked or candidate.probed_s >= since_s:
+        return None
+    if facts.now_s - since_s >= ANSWER_S:
+        return ServiceStatus(ServiceState.FAILED, f"skep could not probe {', '.join(checked)} (not rolled back)")
+    return _waiting(f"probing {', '.join(checked)}")
+
+
+def _awaited(candidate: Candidate, facts: TrialFacts, waited_s: float) -> Iterator[DomainView]:
+    """The silent domains that hold the release up. Those of an unchanged service do so only if they are guarded."""
+    for domain in candidate.domains:
+        if domain.is_served or not (candidate.change or domain.name in facts.guarded):
+            continue
+        may_come = Change.LABELS in candidate.change and waited_s < CERTIFICATE_S
+        if may_come or not _is_new(domain, facts):
+            yield domain
+
+
+def _is_new(domain: DomainView, facts: TrialFacts) -> bool:
+    return domain.is_new and domain.name not in facts.guarded
+
+
+# --- Words
+
+
+def _waiting(detail: str) -> ServiceStatus:
+    return ServiceStatus(ServiceState.DEPLOYING, detail)
+
+
+def _reply(domain: DomainView) -> str:
+    """The reply of a proxy that works, or else of any."""
+    replies = (proxy.detail for proxy in sorted(domain.proxies, key=lambda proxy: not proxy.status))
+    return next(replies, domain.detail or "no proxy runs")
+
+
+def _watch_text(candidate: Candidate) -> str:
+    watch = duration_text(_watch_s(candidate))
+    if Change.CONTAINERS in candidate.change:
+        return f"checking for {watch} that it does not crash"
+    return f"giving the proxies {watch} to read its labels"
+
+
+def _awaited_text(domain: DomainView, facts: TrialFacts) -> str:
+    if _is_new(domain, facts):
+        return f"waiting up to {duration_text(CERTIFICATE_S)} for the first certificate of {domain.name}"
+    limit_s = SILENCE_S if domain.name in facts.guarded and _is_unexplained(domain) else ANSWER_S
+    return f"waiting up to {duration_text(limit_s)} for {domain.name} to answer: {_reply(domain)}"
+
+
+def _unseen_text(domain: DomainView, facts: TrialFacts) -> str:
+    """The failure of a domain that the release may not be to blame for."""
+    if domain.name not in facts.guarded:
+        reason = "it did not answer before this release either"
+    else:
+        reason = domain.cause or "no proxy with a certificate runs"
+    silence = f"{domain.name} was not seen to answer within {duration_text(ANSWER_S)}: {_reply(domain)}"
+    return f"{silence} (not rolled back: {reason})"

@@ -1,0 +1,188 @@
+"""Releases of services with domains, from an install's folder and by hand."""
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from skep.cli import url_wait
+from skep.cli.domain_lines import domain_lines
+from skep.cli.errors import CommandError
+from skep.cli.install import stacks
+from skep.cli.wait import Goal, wait_for
+from skep.model.spec import Key
+from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
+from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError, Laptop, laptop
+
+__all__ = ["laptop"]
+
+pytestmark = pytest.mark.slow
+
+DATABASE = {"image": "web:1", "volumes": ["data:/data"]}
+CHECKED = {"healthcheck": {"test": ["CMD", "true"], "interval": "2s"}}
+
+
+class Site(DomainSite):
+    """An installation with a proxy. The tests write the stack `shop`."""
+
+    def __init__(self, laptop: Laptop) -> None:
+        super().__init__(laptop.project.sim)
+        self.laptop = laptop
+        laptop.write("proxy", top=PROXY_FILE)
+        laptop.install()
+
+    def write(self, version: str, *, others: dict[str, Any] | None = None, **keys: Any) -> None:
+        services = {"web": web(version, **keys), **(others or {})}
+        self.laptop.write("shop", top={"services": services, "volumes": {"data": {}}})
+
+    def release(self, version: str, **keys: Any) -> list[str]:
+        self.write(version, **keys)
+        return self.laptop.install()
+
+    def failure(self, version: str, **keys: Any) -> str:
+        with pytest.raises(CommandError) as raised:
+            self.release(version, **keys)
+        return str(raised.value)
+
+    def results(self) -> list[str]:
+        history = self.laptop.run(self.laptop.project.core.status.history(Key.parse("stack/shop")))
+        return [revision.result for revision in reversed(history)]
+
+    def sleep(self, seconds: float) -> None:
+        self.laptop.run(asyncio.sleep(seconds))
+
+    def last_lines(self) -> str:
+        return "\n".join(domain_lines(url_wait.probed_views(self.laptop)))
+
+
+@pytest.fixture
+def site(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    async def start() -> asyncio.Task[None]:
+        return asyncio.create_task(site.crash_containers())
+
+    monkeypatch.setattr(url_wait, "time", vars(stacks)["time"])
+    site = Site(laptop)
+    crashes = laptop.run(start())
+    yield site
+    crashes.cancel()
+
+
+def test_a_good_release_says_what_it_waits_for(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+    assert site.release("1") == DEPLOYED
+    capsys.readouterr()
+    assert site.release("2") == DEPLOYED
+    assert "checking for 15s that it does not crash" in capsys.readouterr().err
+    assert site.last_lines().startswith(f"Domains: 1 of 1 answers\n  {DOMAIN}  answers through 1 of 1 proxy")
+
+
+def test_an_unchanged_service_is_not_watched(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+    site.release("1")
+    capsys.readouterr()
+    assert site.release("1", others={"worker": {"image": "web:1"}}) == DEPLOYED
+    assert "does not crash" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("keys", [{}, CHECKED])
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(("version", "cause"), [("crash8", "exit"), ("crash11", "exit"), ("deaf", "HTTP 502")])
+def test_a_bad_release_is_taken_back(site: Site, version: str, cause: str, replicas: int, keys: dict[str, Any]) -> None:
+    keys = {**keys, "deploy": {"replicas": replicas}}
+    site.release("1", others={"db": DATABASE}, **keys)
+    failure = site.failure(version, others={"db": DATABASE}, **keys)
+    assert failure.startswith("stack/shop was rolled back, because generation 2 failed: service web: ")
+    assert f"After the rollback, {DOMAIN} answers" in failure
+    assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
+
+
+def test_the_next_install_repeats_no_release_that_was_rolled_back(site: Site) -> None:
+    site.release("1")
+    site.failure("deaf")
+    failure = site.failure("deaf")
+    assert ("It was rolled back: generation 2 failed" in failure, site.laptop.steps) == (True, [])
+    site.write("2")
+    assert "by hand" not in failure + site.laptop.plan()
+    assert (site.laptop.install(), site.versions(), site.laptop.plan()) == (DEPLOYED, {"2"}, "")
+
+
+def test_the_server_rolls_back_without_the_laptop_and_after_a_restart(site: Site) -> None:
+    site.release("1")
+    site.laptop.faults["/v1/status?fresh=true"] = KilledError()
+    with pytest.raises(KilledError):
+        site.release("deaf")
+    site.sleep(30)
+    site.laptop.restart_server()
+    site.sleep(200)
+    assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
+
+
+def test_a_release_with_data_stays_and_names_the_commands(site: Site) -> None:
+    site.release("1", others={"db": DATABASE})
+    changed = {"db": {**DATABASE, "image": "web:2"}}
+    failure = site.failure("deaf", others=changed)
+    assert "(not rolled back: db has changed, and has a volume)" in failure
+    assert f"Now, {DOMAIN} does not answer: HTTP 502." in failure
+    assert failure.endswith("To roll back, run `skep stack rollback shop --wait`.")
+    # A rollback of the next attempt would take the database back too.
+    assert "(not rolled back: db has changed" in site.failure("crash8", others=changed)
+    assert site.results() == ["succeeded", "failed", "failed"]
+
+    site.write("deaf", others=changed)
+    with pytest.raises(CommandError, match="was rolled back"):
+        stacks.deliver_stacks(site.laptop, site.laptop.read(), timeout_s=300, rollback_on_failure=True)
+    assert site.versions() == {"1"}
+
+
+def test_a_change_of_another_service_must_keep_the_domain_answering(site: Site) -> None:
+    site.release("1")
+    site.write("1", others={"api": {"image": "web:2"}})
+    site.sim.url_probes.sites[site.url] = lambda: 500 if site.swarm.services.find("shop_api") else 200
+    with pytest.raises(CommandError, match=r"HTTP 500 \(not rolled back: api has changed, and has no domain\)"):
+        site.laptop.install()
+
+
+def test_a_domain_without_dns_fails_no_install(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+    site.sim.url_probes.dns[DOMAIN] = None
+    site.sim.url_probes.is_trusted = False
+    assert site.release("1") == DEPLOYED
+    assert f"for the first certificate of {DOMAIN}" in capsys.readouterr().err
+    assert site.last_lines().startswith(f"Domains: 0 of 1 answers\n  {DOMAIN}  does not answer")
+    assert "Point it at" in site.last_lines()
+    assert site.release("2") == DEPLOYED
+    wait_for(site.laptop, [Goal("stack/shop", 2)], 60)
+    output = capsys.readouterr().err
+    assert ("first certificate" in output, f"warning: {DOMAIN} does not answer" in output) == (False, True)
+
+
+def test_a_failure_through_dns_fails_no_release(site: Site) -> None:
+    site.release("1")
+    site.sim.url_probes.dns[DOMAIN] = None
+    assert site.release("2") == DEPLOYED
+    assert "does not answer through DNS" in site.last_lines()
+
+
+def test_a_domain_that_never_answered_causes_no_rollback(site: Site) -> None:
+    assert "it did not answer before this release either" in site.failure("deaf")
+    assert site.results() == ["failed"]
+    assert site.release("1") == DEPLOYED
+
+
+def test_the_loss_of_the_proxy_causes_no_rollback(site: Site) -> None:
+    site.release("1")
+    site.laptop.post("/v1/stacks/proxy/stop", {})
+    failure = site.failure("2")
+    assert f"{DOMAIN} was not seen to answer within 2m" in failure
+    assert (site.versions(), site.results()) == ({"2"}, ["succeeded", "failed"])
+    site.laptop.post("/v1/stacks/proxy/start", {})
+    site.sleep(90)
+    assert site.results() == ["succeeded", "succeeded"]
+    assert site.laptop.install() == DEPLOYED
+
+
+def test_a_deploy_by_hand_fails_and_stays(site: Site) -> None:
+    site.release("1")
+    site.write("deaf")
+    site.laptop.post("/v1/apply", {"files": stacks.files_of(site.laptop.read()[1:])})
+    with pytest.raises(CommandError, match=r"has not answered for 1m since the rollout: HTTP 502 \[DeployFailed\]"):
+        wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
+    assert (site.versions(), site.results()) == ({"deaf"}, ["succeeded", "failed"])
