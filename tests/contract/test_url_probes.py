@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import trustme
 
+from skep.model.domains import ROUTER_HEADER
 from skep.model.urls import UrlCheck, UrlFault, UrlReply
 from skep.system.url_probes import HttpProbes
 from tests.fakes.url_probes import FakeUrlProbes
@@ -20,10 +21,11 @@ NAME, CA = "shop.test", trustme.CA()
 NOW, DAY = datetime.now(UTC).replace(microsecond=0), timedelta(days=1)
 VALID_S = (NOW - 2 * DAY).timestamp(), (NOW + DAY).timestamp()
 SILENCE_S = 0.1
+MARK = "0123456789ab"
 
 
-def response(status: int, location: str = "") -> str:
-    return f"HTTP/1.1 {status} X\r\nContent-Length: 0\r\nLocation: {location}\r\n\r\n"
+def response(status: int, location: str = "", *headers: str) -> str:
+    return "\r\n".join([f"HTTP/1.1 {status} X", "Content-Length: 0", f"Location: {location}", *headers, "", ""])
 
 
 class Real:
@@ -55,12 +57,25 @@ class Real:
             check = replace(check, connect_to=f"127.0.0.1:{unused.getsockname()[1]}")
         return await probe(check if is_trusted else replace(check, ca=""), 60 if status else SILENCE_S)
 
+    async def is_answer(self, status: int, *, is_routed: bool) -> tuple[bool, str]:
+        header = f"{ROUTER_HEADER.lower()}: {MARK if is_routed else 'another'}"
+        check = replace(await self.serve(response(status, "/next", header), response(502)), mark=MARK)
+        reply = await probe(check)
+        return check.is_answer(reply), reply.detail
+
 
 class Fake:
     async def reply(self, status: int | None, scheme: str, *, is_up: bool = True, is_trusted: bool = True) -> UrlReply:
         url = f"{scheme}://{NAME}/up"
         probes = FakeUrlProbes({url: lambda: status} if is_up else {}, VALID_S, is_trusted, SILENCE_S)
         return await probes.probe(UrlCheck(url))
+
+    async def is_answer(self, status: int, *, is_routed: bool) -> tuple[bool, str]:
+        check = UrlCheck(f"https://{NAME}/", "192.0.2.1", mark=MARK)
+        reply = await FakeUrlProbes({check.url: lambda: status}, unrouted=set() if is_routed else {"192.0.2.1"}).probe(
+            check
+        )
+        return check.is_answer(reply), reply.detail
 
 
 async def probe(check: UrlCheck, timeout_s: float = 60) -> UrlReply:
@@ -100,7 +115,49 @@ async def test_a_private_ca_is_not_trusted_by_itself(site: Real) -> None:
     assert await site.reply(200, "https", is_trusted=False) == expected
 
 
+@pytest.mark.parametrize(
+    ("status", "is_routed", "expected"),
+    [
+        (200, True, (True, "HTTP 200")),
+        (302, True, (True, "HTTP 302")),
+        (404, True, (True, "HTTP 404")),
+        (500, True, (False, "HTTP 500")),
+        (302, False, (False, "HTTP 302, but not from the service's router")),
+        (404, False, (False, "HTTP 404, but not from the service's router")),
+        (503, False, (False, "HTTP 503")),
+    ],
+)
+async def test_a_domain_answers_below_500_with_its_mark(
+    site: Real, status: int, is_routed: bool, expected: Any
+) -> None:
+    assert await site.is_answer(status, is_routed=is_routed) == expected
+
+
 # --- Only the real adapter
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [[f"Content-Security-Policy: {'x' * 8300}"], [f"Link: {'x' * 100_000}"], ["Link: x"] * 300, ["Server: caf\xe9"]],
+    ids=["long", "very long", "many", "no ASCII"],
+)
+async def test_unusual_headers_are_an_answer(real: Real, headers: list[str]) -> None:
+    assert (await probe(await real.serve(response(200, "", *headers)))).detail == "HTTP 200"
+
+
+@pytest.mark.parametrize(
+    ("written", "sent"),
+    [
+        ("/up?next=%2Fa%3Fb%3d&c=d+e%20", "/up?next=%2Fa%3Fb%3d&c=d+e%20"),
+        ("/a%2Fb/%7Ec%3A?x[]=1#part", "/a%2Fb/%7Ec%3A?x[]=1"),
+        ("/bücher?q=ä", "/b%C3%BCcher?q=%C3%A4"),
+        ("?a", "/?a"),
+    ],
+)
+async def test_escapes_are_sent_as_written_also_after_a_redirect(real: Real, written: str, sent: str) -> None:
+    url = f"https://{NAME}{written}"
+    assert (await probe(replace(await real.serve(response(302, url), response(200)), url=url))).status == 200
+    assert [request.split()[1] for request in real.requests] == [sent, sent]
 
 
 @pytest.mark.parametrize(("written", "sent"), [(NAME, NAME), ("Bücher.test", "xn--bcher-kva.test")])

@@ -54,10 +54,15 @@ class _Service:
     probed_s: float = -math.inf
     dead_ends: dict[Target, tuple[float, UrlReply]] = field(default_factory=dict)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    view: UrlView = field(init=False)
 
-    @property
-    def view(self) -> UrlView:
-        return url_view(self.spec, self.targets, self.watch)
+    def __post_init__(self) -> None:
+        self.set_watch(self.watch)
+
+    def set_watch(self, watch: Watch) -> None:
+        """Keep the watch, and the view that it gives with the present spec."""
+        self.watch = watch
+        self.view = url_view(self.spec, self.targets, watch)
 
 
 class Urls:
@@ -127,7 +132,7 @@ class Urls:
     async def begin(self) -> None:
         await self._records.load()
         for name, service in self._services.items():
-            service.watch = Watch(self._records.known.get(name, UrlRecord()))
+            service.set_watch(Watch(self._records.known.get(name, UrlRecord())))
 
     async def run(self) -> None:
         """Start the tasks. The stored problems are published first, so that those of the former leader have no gap."""
@@ -152,6 +157,7 @@ class Urls:
             service.document = document
             service.spec = spec
             service.targets = targets
+            service.set_watch(service.watch)
         elif key.name in self._services:
             del self._services[key.name]  # its task deletes the record
         else:
@@ -212,13 +218,11 @@ class Urls:
         return after(service.watch, probe)
 
     async def _ask(self, service: _Service, target: Target, cluster: str) -> Result:
-        """Send the requests of one target. A URL goes through the proxies only if its visitors' way may be at fault."""
+        """Send the requests of one target. A URL goes through the proxies only while it fails, to find the cause."""
         name = service.spec.name
-        if not target.is_routed:
-            result = Result(target, await self._probes.probe(target.check))
-            if result.is_reached or not target.fits_proxies:
-                return result
-            return Result(target, result.outside, await self._ask_proxies(name, target, cluster))
+        has_failed = service.watch.state is UrlState.FAILING
+        if not (target.is_routed or (target.fits_proxies and has_failed)):
+            return Result(target, await self._probes.probe(target.check))
         now_s = self._clock.monotonic_s()
         service.dead_ends = {one: end for one, end in service.dead_ends.items() if now_s - end[0] < INTERVAL_S}
         if end := service.dead_ends.get(target):
@@ -228,7 +232,7 @@ class Urls:
         )
         result = Result(target, outside, inside)
         is_silent = outside.fault in (UrlFault.NAME, UrlFault.CONNECTION)
-        if is_silent and result.working and target.name not in service.watch.record.reached:
+        if is_silent and result.is_served and target.name not in service.watch.record.reached:
             service.dead_ends[target] = now_s, outside  # a wait must not lose 10 s on it in each probe
         return result
 
@@ -264,7 +268,7 @@ class Urls:
         """Keep the new state, and tell the views, the log and the overview about it."""
         before = service.view
         has_begun_to_fail = watch.failing_s < service.watch.failing_s
-        service.watch = watch
+        service.set_watch(watch)
         if (view := service.view) != before:
             self._status.cache.changed(service.spec.key)
         states = {domain.name: domain.state for domain in before.domains}

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.urls import UrlState
+
 
 class Topic(StrEnum):
     """A kind of message to which a receiver can subscribe, with the setting `on`."""
@@ -29,7 +31,7 @@ class Receiver:
 
     key: signs a webhook, if it is not empty.
     wait_s: how long a problem must last to be reported, and be gone to be resolved.
-    update_s: the least time between two messages about problems that overlap, and between two about events.
+    update_s: the least time before an update on told problems, and between two messages about events.
     repeat_s: the silence after which open problems are reported again.
     """
 
@@ -89,6 +91,7 @@ class Alert:
     state: AlertState = AlertState.NEW
     ended_s: float = 0.0
     outcome: str = ""
+    domains: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,12 +105,21 @@ class Notice:
 
 
 @dataclass(frozen=True, slots=True)
+class DomainState:
+    """A domain or the host of a URL, and whether visitors get an answer there."""
+
+    name: str
+    state: UrlState
+
+
+@dataclass(frozen=True, slots=True)
 class Message:
     """One delivery. It has either problems or events, and a test has neither. Every attempt sends the same content.
 
     more: open problems that did not fit.
     dropped: resolved problems and events that the receiver will never get, because its outbox was full.
     rehearsal: the site is paused after a rebuild, so it may not be the real one.
+    domains: all domains, as they were when the message was written.
     """
 
     id: str
@@ -118,6 +130,7 @@ class Message:
     more: int = 0
     dropped: int = 0
     rehearsal: bool = False
+    domains: tuple[DomainState, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +155,7 @@ class Outbox:
 
     message: is sent until the receiver accepts it. Meanwhile, the other fields collect the next one.
     problems_s, events_s: when the last message of each sort was written.
+    news_s: when the last message with a new problem was written.
     more: the `more` of the last message about problems.
     on, cursor: the receiver's topics, and the number of the last event that was searched for them.
     deploying: the keys of the objects whose deploy has not ended.
@@ -157,3 +171,4 @@ class Outbox:
     dropped: int = 0
     on: tuple[Topic, ...] = ()
     cursor: int = 0
+    news_s: float = 0.0

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 
 from skep.model.alerts import AlertState, Message, Receiver, ReceiverAnswer, ReceiverKind
 from skep.model.errors import Fault, InvalidError
-from skep.planner.alerts.text import has_failed, text_of, title_of
+from skep.planner.alerts.text import has_failed, still_down, text_of, title_of
 
 COMMAND = (sys.executable, "-P", "-m", "skep.notify.apprise_program")
 """The child's command. The URL goes through standard input, because every user of a host can read command lines."""
@@ -41,6 +41,8 @@ async def send(receiver: Receiver, message: Message) -> ReceiverAnswer:
 def _type(message: Message) -> str:
     """Apprise's type of the message, by which services choose a colour or a sound."""
     states = {alert.state for alert in message.problems}
+    if states and still_down(message):
+        return "failure"
     if AlertState.NEW in states or states == {AlertState.OPEN} or any(map(has_failed, message.events)):
         return "failure"
     return "success" if states or message.events else "info"

@@ -33,7 +33,9 @@ async def post(receiver: Receiver, message: Message, now_s: float) -> ReceiverAn
     if status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
         return answer
     more = message.more + len(message.problems) + len(message.events)
-    _, answer = await _post(receiver, message, whole | {"problems": [], "events": [], "more": more}, now_s)
+    _, answer = await _post(
+        receiver, message, whole | {"problems": [], "events": [], "domains": [], "more": more}, now_s
+    )
     return answer
 
 

@@ -80,3 +80,36 @@ def test_a_wrong_port_in_a_label_fails_the_wait(skep: ProxiedSkep, tmp_path: Pat
 
     skep.run(*deploy(8080, **settings))
     assert (problems(), skep.engine.docker("ps", "--quiet")) == ([], containers)
+
+
+def test_a_domain_is_probed_through_the_proxy_and_its_error_quoted(skep: ProxiedSkep, tmp_path: Path) -> None:
+    """The CA's port is closed, and `connect_to` stands for a DNS record that leads nowhere."""
+    proxy = traefik(skep, tmp_path) | {"networks": ["proxy"]}
+    proxy["command"] = (
+        f"{proxy['command']} --providers.swarm.refreshSeconds=1 --entryPoints.https.http.tls.certResolver=ca "
+        "--certificatesResolvers.ca.acme.caServer=https://127.0.0.1:9/ --certificatesResolvers.ca.acme.tlsChallenge "
+        "--certificatesResolvers.ca.acme.storage=/acme.json"
+    )
+    settings = {"domain": ["shop.test", "new.test"], "port": 8080, "connect_to": "127.0.0.1:9", "ca_file": "ca.pem"}
+    web = {"image": IMAGE, "deploy": {"endpoint_mode": "dnsrr"}, "x-skep": settings}
+    file = tmp_path / "stack.yml"
+    file.write_text(json.dumps({"services": {"proxy": proxy, "web": web}, "networks": {"proxy": {"name": "proxy"}}}))
+    skep.run("stack", "deploy", "-c", str(file), "--resolve-image=never", "--detach", "shop")
+
+    def domains() -> list[tuple[str, list[bool], str, bool]]:
+        urls = [view["url"] for view in skep.read("status")["objects"] if view.get("url")]
+        return [
+            (
+                one["state"],
+                [proxy["answers"] for proxy in one["proxies"]],
+                one["throughDns"],
+                "9: conn" in one["advice"],
+            )
+            for url in urls
+            for one in url["domains"]
+        ]
+
+    try:
+        eventually(domains, [("answering", [True], "unknown", False), ("failing", [False], "unknown", True)])
+    finally:
+        print(skep.run("status"), skep.run("logs", "shop_proxy"))

@@ -26,6 +26,7 @@ def problem(name: str, reason: str = "CrashLooping", attention: Attention = Atte
 
 
 A, B = problem("a"), problem("b")
+DEAD = replace(problem("shop", "UrlFailing"), domains=("shop.test",))
 
 
 def messages(
@@ -71,6 +72,23 @@ CASES: dict[str, tuple[list[Span], list[str]]] = {
         [(0, 40, A), (340, EVER, B)],
         ["30 a new", "330 a resolved", "370 b new"],
     ),
+    "a new problem waits for no resolution": (
+        [(0, EVER, A), (0, 40, B), (340, EVER, problem("c"))],
+        ["30 a new, b new", "330 a open, b resolved", "370 a open, c new"],
+    ),
+    "nor for the news of a problem that is over": (
+        [(0, 40, A), (60, EVER, B)],
+        ["30 a new", "90 b new", "390 a resolved, b open"],
+    ),
+    "a dead domain waits for nothing": ([(0, EVER, A), (50, EVER, DEAD)], ["30 a new", "80 a open, shop new"]),
+    "a cause is resolved only with its domain": (
+        [(0, 40, A), (0, 700, DEAD)],
+        ["30 a new, shop new", "730 a resolved, shop resolved"],
+    ),
+    "a domain that died long before holds nothing": (
+        [(0, EVER, DEAD), (400, 500, replace(A, since_s=NOON_S + 400))],
+        ["30 shop new", "430 shop open, a new", "730 shop open, a resolved"],
+    ),
     "flapping is one problem": ([(at, at + 20, A) for at in range(0, 600, 40)], ["40 a new", "610 a resolved"]),
     "a return before the update is no news": ([(0, 40, A), (200, EVER, A)], ["30 a new"]),
     "a repair is no resolution": (
@@ -111,6 +129,12 @@ def test_slow_flapping_sends_at_most_two_messages_in_five_minutes(on: tuple[Topi
     assert all(later - earlier >= 300 for earlier, later in zip(times, times[2:], strict=False))
 
 
+def test_domains_that_flap_in_turns_cause_no_storm() -> None:
+    other = replace(problem("blog", "UrlFailing"), domains=("blog.test",))
+    spans = [(at, at + 35, (DEAD, other)[at // 75 % 2]) for at in range(0, 3000, 75)]
+    assert len(messages(spans, 3000)) <= 2 * 3000 / 300
+
+
 def test_an_outage_ends_with_the_waiting_message_and_one_update() -> None:
     spans = [(0, 100, A), (200, 300, B), (400, EVER, problem("c"))]
     assert in_short(messages(spans, is_down=lambda second: second < 900)) == [
@@ -126,8 +150,8 @@ def test_a_storm_is_one_message_that_counts_what_does_not_fit() -> None:
 
 def test_open_problems_displace_resolved_ones_from_a_full_outbox() -> None:
     spans = [*((0, 40, problem(f"w{n}")) for n in range(KEPT_MAX)), (100, EVER, A), (100, EVER, B)]
-    _, (_, sent) = messages(spans, 400)
-    assert ([one.name for one in sent.problems[-2:]], len(sent.problems), sent.dropped) == (["a", "b"], KEPT_MAX, 2)
+    _, (_, news), (_, update) = messages(spans, 500)
+    assert ([one.name for one in news.problems], news.dropped, len(update.problems)) == (["a", "b"], 2, KEPT_MAX)
 
 
 def test_a_clock_that_is_set_back_silences_nothing() -> None:

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.alerts import AlertState, Message, Notice
+from skep.model.alerts import Alert, AlertState, DomainState, Message, Notice
+from skep.model.urls import UrlState
 from skep.planner.alerts.outbox import TEXT_MAX
 from skep.planner.alerts.text import inert, text_of, title_of
 from tests.planner.alerts.samples import HOSTILE, MARKUP, NODE_DOWN, NOON_S, message
@@ -43,6 +44,66 @@ def test_a_resolution_names_the_problems_that_are_left() -> None:
         "",
         "Still open: node worker-3 in prod",
     ]
+
+
+def dead(name: str) -> Alert:
+    return replace(
+        NODE_DOWN,
+        id=f"workload/{name}/UrlFailing",
+        kind="workload",
+        name=name,
+        cause=f"{name}.test does not answer",
+        error="no response within 10 s",
+        affects="",
+        advice="Point DNS at b.",
+        command=f"skep workload describe {name}",
+        domains=(f"{name}.test",),
+    )
+
+
+def with_domains(sent: Message, **states: UrlState) -> Message:
+    return replace(sent, domains=tuple(DomainState(f"{name}.test", state) for name, state in states.items()))
+
+
+def test_an_alert_begins_with_the_domains_and_advises_once() -> None:
+    sent = message(NODE_DOWN, dead("blog"), dead("shop"))
+    sent = with_domains(sent, blog=UrlState.FAILING, shop=UrlState.FAILING, wiki=UrlState.ANSWERING)
+    assert shown(sent).splitlines()[:14] == [
+        "Needs you: blog.test, shop.test do not answer",
+        "No answer: blog.test, shop.test",
+        "Answering: wiki.test",
+        "",
+        "2 problems (blog, shop)",
+        "blog.test does not answer",
+        "Likewise: shop.test",
+        "Detail: no response within 10 s",
+        "Since: 15 Jan 11:59 UTC (31s)",
+        "To do: Point DNS at b.",
+        "Command: skep workload describe blog",
+        "",
+        "Node worker-2 in prod",
+        "Node is down, and no group replaces it",
+    ]
+
+
+def test_many_dead_domains_leave_room_for_the_advice() -> None:
+    names = [f"a-long-name-of-a-shop-{number}" for number in range(90)]
+    text = shown(with_domains(message(*map(dead, names), NODE_DOWN), **dict.fromkeys(names, UrlState.FAILING)))
+    assert (text.count("Point DNS at b."), "and 77 more" in text, len(text) < 2000) == (1, True, True)
+
+
+@pytest.mark.parametrize(
+    ("ended", "state", "title"),
+    [
+        (dead("shop"), UrlState.ANSWERING, "Resolved: shop.test"),
+        (dead("shop"), UrlState.STOPPED, "Still down: shop.test"),
+        (NODE_DOWN, UrlState.FAILING, "Still down: shop.test"),
+        (NODE_DOWN, UrlState.STOPPED, "Resolved: node worker-2 in prod"),
+    ],
+)
+def test_nothing_is_called_resolved_while_a_domain_is_down(ended: Alert, state: UrlState, title: str) -> None:
+    sent = with_domains(message(replace(ended, state=AlertState.RESOLVED, ended_s=NOON_S)), shop=state)
+    assert (title_of(sent), "Resolved" in text_of(sent)) == (title, False)
 
 
 def test_a_url_gets_no_capital_letter() -> None:

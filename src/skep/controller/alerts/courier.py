@@ -4,7 +4,7 @@ A message is stored before its first attempt and deleted after its acceptance, s
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
@@ -17,6 +17,7 @@ from skep.controller.repository.site_pause import SitePause
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
 from skep.model.errors import SkepError, StaleTermError
+from skep.model.urls import DomainView
 from skep.planner.alerts.outbox import (
     RECEIVER,
     Findings,
@@ -42,6 +43,7 @@ class CourierParts:
     """The dependencies of all couriers. `controller` signs their messages.
 
     is_new: whether `skep install` may still pause this server's site before it stores the first spec.
+    domains: returns the last known state of all domains.
     """
 
     store: Store
@@ -55,6 +57,7 @@ class CourierParts:
     health: ServerHealth
     pause: SitePause
     is_new: Callable[[], Awaitable[bool]]
+    domains: Callable[[], Sequence[DomainView]]
 
 
 class Courier:
@@ -115,7 +118,7 @@ class Courier:
         monitor = self._parts.monitor
         alerts = [problem.alert for problem in self._outbox.watched]
         ruled_out = {alert.id for alert in alerts if monitor.rules_out(alert.id, alert.kind, alert.name, alert.cluster)}
-        findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s())
+        findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s(), self._parts.domains())
         outbox = watch(self._outbox, self.receiver, findings)
         self._outbox = compose(
             outbox, self.receiver, findings, self._parts.controller, is_paused=self._parts.pause.is_on

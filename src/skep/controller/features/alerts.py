@@ -6,13 +6,14 @@ from skep.controller.alerts.results import ResultFinder
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.urls import Urls
 from skep.model.spec import Kind
 
 
 class AlertFeature(Feature):
     """Alerts and heartbeats. They come from the overview, so they run only if that is on."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Core, urls: Urls) -> None:
         store = core.store
         clock = core.clock
         supervisor = core.supervisor
@@ -25,7 +26,18 @@ class AlertFeature(Feature):
         results = ResultFinder(core.catalog, core.observations)
         senders = core.world.senders
         parts = CourierParts(
-            store, clock, senders, monitor, core.event_log, results, name, supervisor, health, core.pause, self._is_new
+            store,
+            clock,
+            senders,
+            monitor,
+            core.event_log,
+            results,
+            name,
+            supervisor,
+            health,
+            core.pause,
+            self._is_new,
+            urls.domains,
         )
         self.alerts = Alerts(core.options.receivers, parts)
 

@@ -80,7 +80,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
     doctor = DoctorFeature(core, backups)
     urls = UrlFeature(core)
     maintenance = MaintenanceFeature(core, drains, urls.urls)
-    alerts = AlertFeature(core)
+    alerts = AlertFeature(core, urls.urls)
     objects = Objects(core, drains)
     pause = PauseFeature(core)
     installation = InstallationFeature(core, backups, sets, options.installed) if options.installed else None

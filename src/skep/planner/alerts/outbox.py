@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from skep.model.alerts import (
     Alert,
     AlertState,
+    DomainState,
     Message,
     Notice,
     Outbox,
@@ -22,7 +23,9 @@ from skep.model.alerts import (
 )
 from skep.model.errors import shortened
 from skep.model.overview import Attention, ProblemView
+from skep.model.urls import DomainView, UrlState
 from skep.planner.explain.object_problems import listing
+from skep.planner.urls.disruptions import awaits_domain
 
 KEPT_MAX = 100
 """The most problems in an outbox, and also events and deploys. A full one fits into a document of any store."""
@@ -33,6 +36,15 @@ TEXT_MAX = 400
 RETRY_FIRST_S = 2.0
 RETRY_MAX_S = 60.0
 """The back-off doubles up to a minute, so a receiver that returns has its alerts within that time."""
+
+_WORST_FIRST = (
+    UrlState.FAILING,
+    UrlState.HALTED,
+    UrlState.STOPPED,
+    UrlState.PAUSED,
+    UrlState.UNKNOWN,
+    UrlState.ANSWERING,
+)
 
 RECEIVER = "receiver"
 """The kind of a failing receiver's problem."""
@@ -45,6 +57,7 @@ class Findings:
     problems: Mapping[str, ProblemView]
     ruled_out: Collection[str]
     now_s: float
+    domains: Sequence[DomainView] = ()
 
 
 def _has_passed(span_s: float, since_s: float, now_s: float) -> bool:
@@ -77,6 +90,7 @@ def _alert(problem: ProblemView) -> Alert:
         advice=shortened(problem.advice, TEXT_MAX),
         command=problem.command,
         since_s=problem.since_s,
+        domains=problem.domains,
     )
 
 
@@ -120,8 +134,10 @@ def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> Tra
         return watched
     is_chosen = problem is not None and problem.attention is Attention.ON_PURPOSE
     is_brief = problem is not None and not watched.has_lasted
-    if not (is_chosen or is_brief or alert.id in findings.ruled_out):
-        return replace(watched, alert=replace(alert, ended_s=0.0))  # it is being repaired, or cannot be observed
+    dead = (other for other in findings.problems.values() if other.domains)
+    is_held = watched.has_lasted and not alert.domains and awaits_domain(alert.kind, alert.cluster, alert.since_s, dead)
+    if is_held or not (is_chosen or is_brief or alert.id in findings.ruled_out):
+        return replace(watched, alert=replace(alert, ended_s=0.0))  # its effect lasts, or it is repaired or unseen
     alert = replace(alert, ended_s=alert.ended_s or now_s)
     if not _has_passed(wait_s, alert.ended_s, now_s):
         return replace(watched, alert=alert)
@@ -151,11 +167,21 @@ def compose(
     needing = _needing(receiver, findings)
     more = len(needing.keys() - {entry.alert.id for entry in outbox.watched})
     message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped, rehearsal=is_paused)
-    if _are_problems_due(outbox, receiver, needing, more, now_s):
-        return _with_problems(outbox, receiver, needing, replace(message, more=more))
+    message = replace(message, domains=_domain_states(findings.domains))
+    is_due = _are_problems_due(outbox, receiver, needing, more, now_s)
+    if is_due or _is_urgent(outbox, receiver, needing, now_s):
+        return _with_problems(outbox, receiver, needing, replace(message, more=more), resolves=is_due)
     if _are_events_due(outbox, receiver, now_s):
         return replace(outbox, message=replace(message, events=outbox.events), events=(), events_s=now_s, dropped=0)
     return outbox
+
+
+def _domain_states(domains: Sequence[DomainView]) -> tuple[DomainState, ...]:
+    """The domains, the worst first. A host that several services share has the worst of their states."""
+    states: dict[str, DomainState] = {}
+    for domain in sorted(domains, key=lambda domain: (_WORST_FIRST.index(domain.state), domain.name)):
+        states.setdefault(domain.name, DomainState(domain.name, domain.state))
+    return tuple(states.values())
 
 
 def blank_message(controller: str, receiver: Receiver, now_s: float) -> Message:
@@ -179,9 +205,23 @@ def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[st
     return bool(lasting) and _has_passed(receiver.repeat_s, outbox.problems_s, now_s)
 
 
-def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message) -> Outbox:
+def _is_urgent(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], now_s: float) -> bool:
+    """Whether a new problem goes out before the next update is due.
+
+    It waits only while the receiver has recent news of a problem that still needs it. A dead domain never waits.
+    """
+    lasting = [entry for entry in outbox.watched if entry.has_lasted and entry.alert.id in needing]
+    new = [entry for entry in lasting if not entry.told]
+    is_alerted = len(new) < len(lasting) and not _has_passed(receiver.update_s, outbox.news_s, now_s)
+    return any(entry.alert.domains or not is_alerted for entry in new)
+
+
+def _with_problems(
+    outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message, *, resolves: bool
+) -> Outbox:
     """The outbox with a message about its problems. Resolved ones are no longer watched.
 
+    Without `resolves`, they wait for the next update, so problems that flap in turns cause no storm.
     A problem that came and went untold is included even for a receiver that wants no resolutions.
     """
     alerts = []
@@ -191,7 +231,7 @@ def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, Pro
             state = AlertState.OPEN if entry.told == problem.reason else AlertState.NEW
             alerts.append(replace(_alert(problem), state=state))
             watched.append(TrackedProblem(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
-        elif not _is_resolved(entry):
+        elif not (resolves and _is_resolved(entry)):
             watched.append(entry)
         elif Topic.RESOLVED in receiver.on or not entry.told:
             alerts.append(entry.alert)
@@ -201,8 +241,15 @@ def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, Pro
             outbox, watched=tuple(entry for entry in outbox.watched if not _is_resolved(entry)), more=message.more
         )
     message = replace(message, problems=tuple(alerts))
+    has_news = any(alert.state is AlertState.NEW for alert in alerts)
     return replace(
-        outbox, message=message, watched=tuple(watched), problems_s=message.at_s, more=message.more, dropped=0
+        outbox,
+        message=message,
+        watched=tuple(watched),
+        problems_s=message.at_s,
+        news_s=message.at_s if has_news else outbox.news_s,
+        more=message.more,
+        dropped=0,
     )
 
 

@@ -2,11 +2,15 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import accumulate
 
 from skep.model.alerts import Alert, AlertState, Message, Notice
 from skep.model.durations import duration_text
+from skep.model.urls import UrlState
 from skep.planner.explain.object_problems import listing
+from skep.planner.urls.reports import no_answer
 
 BODY_BYTES_MAX = 1500
 """The most bytes of a message's paragraphs.
@@ -16,6 +20,18 @@ With the title and the last lines, this fits Discord's 2,000 characters, the low
 
 IN_FULL_MAX = 3
 """More problems than these are shown with their cause alone."""
+
+DOMAINS_BYTES_MAX = 400
+"""The most bytes of the names of dead domains. The others are counted."""
+
+DOMAIN_WORDS = {
+    UrlState.FAILING: "No answer",
+    UrlState.HALTED: "Down for a backup, restore or move",
+    UrlState.STOPPED: "Stopped",
+    UrlState.PAUSED: "Not probed until skep resume",
+    UrlState.UNKNOWN: "Not probed yet",
+    UrlState.ANSWERING: "Answering",
+}
 
 EVENT_WORDS = {
     "Deployed": "Deployed",
@@ -66,7 +82,30 @@ def title_of(message: Message) -> str:
     return f"(Rehearsal or rebuild) {_news(message)}" if message.rehearsal else _news(message)
 
 
+def still_down(message: Message) -> list[str]:
+    """The domains for which nothing in the message may be called resolved: dead ones, and those of ended problems."""
+    ended = {name for alert in in_state(message, AlertState.RESOLVED) for name in alert.domains}
+    silent = (domain for domain in message.domains if domain.state is not UrlState.ANSWERING)
+    return [domain.name for domain in silent if domain.state is UrlState.FAILING or domain.name in ended]
+
+
+def _domain_news(message: Message) -> str:
+    """The title of a message that is about domains, or ""."""
+    leading = _leading(message)
+    names = sorted({name for alert in leading for name in alert.domains})
+    state = leading[0].state if leading else None
+    if state is AlertState.RESOLVED and (down := still_down(message)):
+        return f"Still down: {listing(down)}"
+    if not names:
+        return ""
+    if state is AlertState.RESOLVED:
+        return f"Resolved: {listing(names)}"
+    return f"{'Needs' if state is AlertState.NEW else 'Still needs'} you: {no_answer(names)}"
+
+
 def _news(message: Message) -> str:
+    if news := _domain_news(message):
+        return inert(news)
     new, still, resolved = (in_state(message, state) for state in AlertState)
     if new:
         return inert(f"Needs you: {_subjects(new, message.more)}")
@@ -91,43 +130,84 @@ def _is_mended(event: Notice, events: Sequence[Notice]) -> bool:
 def text_of(message: Message) -> str:
     """The body of a message: paragraphs, the most urgent first. Those that do not fit are counted."""
     shown: list[str] = []
+    domains = ["\n".join(map(inert, _domain_lines(message)))] if message.domains else []
     paragraphs = ["\n".join(map(inert, lines)) for lines in _paragraphs(message)]
     for paragraph in paragraphs:
-        if shown and len("\n\n".join([*shown, paragraph]).encode()) > BODY_BYTES_MAX:
+        if shown and len("\n\n".join([*domains, *shown, paragraph]).encode()) > BODY_BYTES_MAX:
             break
         shown.append(paragraph)
     if left := len(paragraphs) - len(shown) + message.more:
         shown.append(f"And {left} more: skep {'events' if message.events else 'status'}")
-    elif len(_leading(message)) > IN_FULL_MAX and not _leading(message)[0].ended_s:
+    elif _is_crowded(message) and not _leading(message)[0].ended_s:
         shown.append("Command: skep status")
     if message.dropped:
         shown.append(f"Older results dropped from a full outbox: {message.dropped}. See skep events")
-    return "\n\n".join([*shown, inert(f"{message.controller}, message {message.id}")])
+    return "\n\n".join([*domains, *shown, inert(f"{message.controller}, message {message.id}")])
+
+
+def _domain_lines(message: Message) -> Iterator[str]:
+    """A line for each state that a domain has, the worst first."""
+    for state, words in DOMAIN_WORDS.items():
+        if names := [domain.name for domain in message.domains if domain.state is state]:
+            yield f"{words}: {_fitting(names) if state is UrlState.FAILING else listing(names)}"
+
+
+def _fitting(names: Sequence[str]) -> str:
+    """As many names as fit into DOMAINS_BYTES_MAX, and the number of the others."""
+    sizes = accumulate(len(name.encode()) + len(", ") for name in names)
+    count = max(1, sum(size <= DOMAINS_BYTES_MAX for size in sizes))
+    return ", ".join(names[:count]) + (f" and {len(names) - count} more" if count < len(names) else "")
+
+
+def _is_crowded(message: Message) -> bool:
+    """Whether it has too many problems to show each in full. Those of domains do not count: they share paragraphs."""
+    return sum(not alert.domains for alert in _leading(message)) > IN_FULL_MAX
 
 
 def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
     """The lines of a paragraph for each problem or event.
 
-    If the title names a single one, its paragraph does not repeat the name.
+    If the title names a single one, its paragraph does not repeat the name. Each advice is given once.
     """
     new, still, resolved = (in_state(message, state) for state in AlertState)
     leading = _leading(message)
-    is_named = len(leading) == 1 and (leading == resolved or not message.more)
-    for alert in (*new, *resolved, *still):
-        head = [] if is_named else [_sentence(_subject(alert))]
+    is_named = len(leading) == 1 and (leading == resolved or not message.more) and not _domain_news(message)
+    ended = "Over" if still_down(message) else "Resolved"
+    advised: set[str] = set()
+    for alert, *alike in _grouped([*new, *resolved, *still]):
+        subject = _subjects([alert, *alike])
+        head = [] if is_named else [_sentence(subject)]
         if alert not in leading:
-            yield [f"{'Resolved' if alert in resolved else 'Still open'}: {_subject(alert)}"]
+            yield [f"{ended if alert in resolved else 'Still open'}: {subject}"]
         elif leading == resolved:
             yield [*head, *_resolution(alert)]
-        elif len(leading) > IN_FULL_MAX:
+        elif _is_crowded(message) and not alert.domains:
             yield [*head, _sentence(alert.cause)]
         else:
-            yield [*head, _sentence(alert.cause), *_details(alert, message.at_s)]
+            shown = replace(alert, advice="") if alert.advice in advised else alert
+            advised.add(alert.advice)
+            yield [*head, *_causes(alert, alike), *_details(shown, message.at_s)]
     for event in _worst_first(message.events):
         head = [_headline([event])] if len(message.events) > 1 else []
         yield [*head, _sentence(event.message), f"At: {_time(event.at_s)}"]
     if not message.problems and not message.events:
         yield ["Alerts will arrive here."]
+
+
+def _grouped(alerts: Sequence[Alert]) -> list[list[Alert]]:
+    """The alerts of each paragraph. Dead domains come first in each state, and share one if their advice is equal."""
+    groups: dict[object, list[Alert]] = {}
+    states = [alert.state for alert in alerts]
+    for number, alert in sorted(enumerate(alerts), key=lambda pair: (states.index(pair[1].state), not pair[1].domains)):
+        groups.setdefault((alert.state, alert.advice) if alert.domains else number, []).append(alert)
+    return list(groups.values())
+
+
+def _causes(alert: Alert, alike: Sequence[Alert]) -> Iterator[str]:
+    """The cause of a paragraph's first alert, and the domains of the others. A domain gets no capital letter."""
+    yield alert.cause if alert.domains else _sentence(alert.cause)
+    if alike:
+        yield f"Likewise: {listing([name for other in alike for name in other.domains])}"
 
 
 def _worst_first(events: Sequence[Notice]) -> list[Notice]:

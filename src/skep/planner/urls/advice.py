@@ -11,6 +11,7 @@ from http import HTTPStatus
 
 from skep.model.errors import shortened
 from skep.model.urls import UrlCheck, UrlFault, UrlReply
+from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.targets import ProxyReply, Result
 
 LOGGED_MAX = 300
@@ -108,7 +109,7 @@ def way_advice(result: Result, *, is_new: bool = False) -> str:
     check = result.target.check
     if result.outside.is_marked or (result.outside.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_new):
         return f"Only some requests fail. {_LOGS}"
-    hosts = ", ".join(f"{one.proxy.node} ({one.proxy.address})" for one in result.working)
+    hosts = ", ".join(_host(one.proxy) for one in result.working)
     way = "x-skep.connect_to" if check.connect_to else "DNS"
     if not is_new:
         return f"{way} leads to no working proxy. Point it at a host that has one: {hosts}."
@@ -116,6 +117,10 @@ def way_advice(result: Result, *, is_new: bool = False) -> str:
     if result.outside.fault is UrlFault.CONNECTION and not check.connect_to:
         return f"{advice} If it does, and the servers cannot reach their own public address, set x-skep.connect_to."
     return advice
+
+
+def _host(proxy: Proxy) -> str:
+    return proxy.address if proxy.node == proxy.address else f"{proxy.node} ({proxy.address})"
 
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")

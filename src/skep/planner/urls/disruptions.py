@@ -13,6 +13,9 @@ from skep.model.urls import UrlState
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import halt_of
 
+NOTICE_S = 300.0
+"""A problem may be found this long after the domain that it has brought down."""
+
 _NO_FAILURES = frozenset(
     {"NodeDraining", "NodeDrained", "NodePaused", "NodeMaintained", "HostRebooting", "NodeRecovering"}
 )
@@ -79,6 +82,13 @@ def disruptions(
         if view.cluster == cluster and (state := outage_of(spec, view)):
             found[f"{view.key}/{state}"] = Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state)
     return found
+
+
+def awaits_domain(kind: str, cluster: str, since_s: float, dead: Iterable[ProblemView]) -> bool:
+    """Whether a problem that is gone may have brought down one of the `dead` domains. It is resolved only with them."""
+    if kind not in ("cluster", "node", "group", "stack", "workload"):
+        return False
+    return any(problem.cluster == cluster and since_s <= problem.since_s + NOTICE_S for problem in dead)
 
 
 def _of_hosts(problem: ProblemView) -> Disruption | None:

@@ -199,7 +199,7 @@ def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
         name = result.target.name
         if result.inside is None:
             failures += (failure for failure in known.values() if failure.domain == name)
-        for one in result.failing:
+        for one in result.failing if result.target.is_routed else ():
             key = name, one.proxy.node_id
             if result.lagging and not probe.is_maintained:
                 lagging_s[key] = watch.lagging_s.get(key, probe.at_s)

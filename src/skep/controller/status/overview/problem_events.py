@@ -8,6 +8,7 @@ from skep.model.overview import Attention, ProblemView
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import is_same_cause
+from skep.planner.urls.disruptions import awaits_domain
 from skep.store.documents import ReportedProblems
 
 SETTLE_S = 5.0
@@ -114,6 +115,7 @@ class ProblemEvents:
         merged = _merged(problems.values(), groups)
         outages = {problem.subject for problem in problems.values() if problem.kind == "cluster"}
         merged |= {id for id, (_, problem) in self._reported.items() if problem.cluster in outages}
+        merged |= self._awaiting_domains(problems)
         changed += [id for id in self._reported if id not in problems and id not in merged]
         self._pending = {id: self._pending.get(id, now_s) for id in changed if id not in self._restored}
         settled = [id for id, since_s in self._pending.items() if now_s - since_s >= SETTLE_S]
@@ -127,6 +129,12 @@ class ProblemEvents:
         rest = events[self._left :]
         self._left -= len(single)
         return single + _summaries(rest)
+
+    def _awaiting_domains(self, problems: Mapping[str, ProblemView]) -> set[str]:
+        """The IDs of the reported problems that are not resolved while a domain is down."""
+        dead = [problem for problem in problems.values() if problem.domains]
+        others = (problem for _, problem in self._reported.values() if not problem.domains)
+        return {one.id for one in others if awaits_domain(one.kind, one.cluster, one.since_s, dead)}
 
     def _drop_rediscovered(self, problems: Mapping[str, ProblemView], now_s: float) -> None:
         for id, before in list(self._restored.items()):

@@ -1,0 +1,202 @@
+"""Two domains behind a proxy on each of three managers: lost hosts, DNS, certificates, and what the receiver hears."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+import pytest
+
+from skep.model.alerts import Message
+from skep.model.spec import Key, StackSpec
+from skep.model.urls import DomainView, UrlView
+from skep.planner.alerts.text import text_of, title_of
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
+from tests.sim.loop import run
+from tests.sim.maintenance.maintained import ANN, Fleet
+from tests.sim.own_hosts import A, B, C, D, E, managers, workers
+from tests.sim.site.installation import OPS
+from tests.sim.stack_files import request
+
+pytestmark = pytest.mark.slow
+
+PROXY = """
+services:
+  traefik:
+    image: web:1
+    ports: [{target: 443, published: 443, mode: host}]
+    networks: [proxy]
+    deploy: {mode: global, placement: {constraints: [node.role==manager]}}
+networks:
+  proxy: {name: proxy, ipam: {config: [subnet: 10.92.0.0/24]}}
+"""
+APP = """
+services:
+  web:
+    image: web:1
+    networks: [proxy]
+    healthcheck: {test: "true", interval: 1s}
+    deploy: {replicas: 2}
+    x-skep: SETTINGS
+networks:
+  proxy: {external: true}
+"""
+STACKS = {"blog": "{url: 'https://blog.test/'}", "shop": "{domain: shop.test, port: 80}"}
+
+
+class Site(Fleet):
+    """DNS leads to B alone. An address responds while its host runs a proxy."""
+
+    async def open(self, *documents: object) -> None:
+        self.probes = self.sim.url_probes
+        self.probes.is_up = lambda address: address in self.replicas("proxy_traefik")
+        self.sim.receivers = (replace(OPS, update_s=300),)
+        await self.begin()
+        await self.site.apply(managers(A, B, C), workers(D, E))
+        await self.sim.converged(300)
+        await self.deploy("proxy", PROXY)
+        for name, settings in STACKS.items():
+            await self.publish(name, settings, B)
+        await self.clock.sleep(150)
+
+    async def deploy(self, name: str, text: str) -> None:
+        files = {"/stack.yml": text.encode(), "/.env": b""}
+        contents = read_stack(["/stack.yml"], name, Host(files.__getitem__, {}, "/")).contents
+        await self.core.commands.apply(request(StackSpec(name, contents)), ANN)
+        await self.sim.converged(300)
+
+    async def publish(self, name: str, settings: str, address: str | None) -> None:
+        def respond() -> int:
+            return 200 if self.site.swarm.services.find(f"{name}_web") and self.replicas(f"{name}_web") else 503
+
+        self.probes.sites[f"https://{name}.test/"] = respond
+        self.probes.dns[f"{name}.test"] = address
+        await self.deploy(name, APP.replace("SETTINGS", settings))
+
+    async def url(self, name: str = "shop") -> UrlView:
+        return (await self.core.urls.probe([f"{name}_web"]))[0]
+
+    async def domain(self, name: str = "shop") -> DomainView:
+        return (await self.url(name)).domains[0]
+
+    def messages(self) -> list[Message]:
+        return list({message.id: message for message in self.sim.senders.accepted(OPS.name)}.values())
+
+
+def served(body: Callable[[Site], Awaitable[None]]) -> None:
+    async def main() -> None:
+        site = Site()
+        try:
+            await site.open()
+            await body(site)
+        finally:
+            await site.life.kill()
+        assert not site.sim.world.violations, site.sim.world.violations
+
+    run(main, 86_400)
+
+
+@pytest.mark.parametrize(("leaderless_s", "phase_s"), [(0, 0), (0, 15), (45, 0)])
+def test_the_death_of_the_host_in_dns_is_one_alert(leaderless_s: float, phase_s: float) -> None:
+    async def body(site: Site) -> None:
+        await site.clock.sleep(phase_s)
+        site.site.switch(B, on=False)
+        if leaderless_s:
+            await site.restart(leaderless_s)
+        await site.clock.sleep(120 - leaderless_s)
+        [message] = site.messages()
+        assert title_of(message) == "Needs you: blog.test, shop.test do not answer"
+        advice = f"DNS leads to no working proxy. Point it at a host that has one: {A}, {C}."
+        assert text_of(message).count(advice) == 1
+        url = await site.url()
+        assert (url.state, url.confirmed, url.domains[0].state) == ("answering", True, "failing")
+        assert url.domains[0].cause.startswith(f"node {B}: host is down")
+        await site.clock.sleep(900)
+        assert site.messages() == [message]
+
+    served(body)
+
+
+def test_nothing_is_resolved_until_dns_leads_to_a_proxy_again() -> None:
+    async def body(site: Site) -> None:
+        site.site.switch(B, on=False)
+        await site.clock.sleep(200)
+        site.probes.dns.update({"blog.test": D, "shop.test": D})
+        site.site.switch(B, on=True)
+        await site.clock.sleep(900)
+        assert ({problem.reason for problem in await site.needs_you()}, site.events("Resolved")) == ({"UrlFailing"}, [])
+        assert len(site.messages()) == 1
+        site.probes.dns.update({"blog.test": A, "shop.test": A})
+        await site.clock.sleep(500)
+        states = {alert.reason: alert.state for message in site.messages() for alert in message.problems}
+        assert states == {"HostDown": "resolved", "UrlFailing": "resolved"}
+
+    served(body)
+
+
+def test_the_death_of_another_proxy_is_no_fault_of_a_domain() -> None:
+    async def body(site: Site) -> None:
+        site.site.switch(C, on=False)
+        await site.clock.sleep(600)
+        [message] = site.messages()
+        assert [alert.reason for alert in message.problems] == ["HostDown"]
+        assert text_of(message).startswith("Answering: blog.test, shop.test\n")
+        assert [(proxy.node, proxy.answers) for proxy in (await site.domain()).proxies] == [(A, True), (B, True)]
+
+    served(body)
+
+
+def test_a_name_that_dns_never_led_to_alarms_nobody() -> None:
+    async def body(site: Site) -> None:
+        await site.publish("wiki", "{domain: wiki.test, port: 80}", None)
+        await site.clock.sleep(600)
+        url = await site.url("wiki")
+        [domain] = url.domains
+        assert (url.confirmed, domain.state, domain.through_dns, site.messages()) == (True, "answering", "unknown", [])
+        assert domain.advice.startswith(f"DNS does not lead here yet. Point it at a host with a proxy: {A}, {B}, {C}.")
+
+    served(body)
+
+
+def test_a_proxy_without_a_certificate_is_reported_with_its_error() -> None:
+    async def body(site: Site) -> None:
+        site.probes.uncertified = {C}
+        await site.publish("wiki", "{domain: wiki.test, port: 80}", A)
+        await site.clock.sleep(60)
+        url = await site.url("wiki")
+        assert (url.state, url.confirmed) == ("answering", False)
+        assert url.detail.startswith(f"HTTP 200, but through {C}: untrusted certificate")
+        await site.clock.sleep(200)
+        await site.restart()
+        await site.clock.sleep(400)
+        [[alert]] = (message.problems for message in site.messages())
+        assert (alert.reason, alert.name, (await site.url("wiki")).confirmed) == ("ProxyFailing", C, True)
+        site.probes.uncertified = set()
+        await site.clock.sleep(40)
+        assert not await site.needs_you()
+
+    served(body)
+
+
+def test_a_round_and_a_stopped_proxy_page_nobody() -> None:
+    async def body(site: Site) -> None:
+        site.may_be_out = {B}
+        await site.start(nodes=(B, C), force=True)
+        assert (await site.result()).state == "succeeded"
+        await site.core.lifecycle.carry_out("stop", Key.parse("stack/proxy"), (), ANN)
+        await site.clock.sleep(600)
+        domain = await site.domain()
+        assert (domain.state, domain.cause) == ("stopped", "proxy_traefik is stopped")
+        await site.core.lifecycle.carry_out("start", Key.parse("stack/proxy"), (), ANN)
+        await site.clock.sleep(200)
+        assert ((await site.domain()).state, site.messages(), site.events("NeedsYou")) == ("answering", [], [])
+
+    served(body)
+
+
+def test_a_quiet_site_gets_one_request_for_each_way_in_30_s() -> None:
+    async def body(site: Site) -> None:
+        before = site.probes.requests
+        await site.clock.sleep(600)
+        assert site.probes.requests - before <= 21 * (1 + 4)
+
+    served(body)
