@@ -4,11 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.urls import UrlCheck, UrlRecord, UrlReply, UrlState
+from skep.model.stack import ServiceOptions
+from skep.model.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
+from skep.planner.urls.advice import certificate_error
 from skep.planner.urls.disruptions import Disruption, may_need
+from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.reports import Watched, url_problems
-from skep.planner.urls.targets import Result, Target
-from skep.planner.urls.watch import Probe, Watch, after
+from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
+from skep.planner.urls.watch import Probe, Watch, after, failure_of
 from skep.specs.stack_service import workload_of
 from tests.specs.compose.reading import read, web
 
@@ -102,3 +105,102 @@ def test_only_neighbours_can_explain_a_failure(stack: str, lines: list[str], is_
         for name, own in (("shop", ["networks: [shared]"]), (stack, lines))
     )
     assert may_need(service, other) is is_needed
+
+
+# --- Domains
+
+[DOMAIN] = targets_of("shop_web", ServiceOptions(domains=("shop.test",)))
+GOOD = UrlReply("", 404, is_marked=True)
+BAD = UrlReply("", 502, is_marked=True)
+FOREIGN = UrlReply("", 200)
+SILENT = UrlReply("", fault=UrlFault.CONNECTION)
+UNTRUSTED = UrlReply("", fault=UrlFault.CERTIFICATE)
+
+
+def result(outside: UrlReply, *inside: UrlReply) -> Result:
+    proxies = (Proxy("proxy", "", f"id{n}", f"n{n}", f"10.0.0.{n}") for n in range(len(inside)))
+    return Result(DOMAIN, outside, tuple(map(ProxyReply, proxies, inside)))
+
+
+def watched(*results: Result, **circumstances: object) -> Watch:
+    """The watch after these results, a minute apart."""
+    watch = Watch()
+    for minute, one in enumerate(results):
+        watch = after(watch, replace(probe(60 * minute), results=(one,), **circumstances))
+    return watch
+
+
+@pytest.mark.parametrize(
+    ("url", "expected"),
+    [
+        ("", [("https://a.test/", True, True), ("https://xn--b-0fa.test/", True, True)]),
+        ("https://bä.test/up", [("https://bä.test/up", True, False), ("https://a.test/", True, True)]),
+        ("https://a.test:8443/", [("https://a.test:8443/", False, False), ("https://xn--b-0fa.test/", True, True)]),
+    ],
+)
+def test_a_url_replaces_the_check_of_its_own_domain(url: str, expected: list[tuple[str, bool, bool]]) -> None:
+    targets = targets_of("web", ServiceOptions(url=url, domains=("a.test", "xn--b-0fa.test")))
+    assert [(target.check.url, target.is_routed, bool(target.check.mark)) for target in targets] == expected
+
+
+@pytest.mark.parametrize(
+    ("last", "state", "advice"),
+    [
+        (result(GOOD, GOOD, UNTRUSTED), "answering", ""),
+        (result(GOOD, SILENT, SILENT), "answering", ""),
+        (result(GOOD), "answering", ""),
+        (
+            result(SILENT, SILENT, GOOD),
+            "answering",
+            "DNS leads to no working proxy. Point it at a host that has one: n1",
+        ),
+        (result(FOREIGN, GOOD), "answering", "DNS leads to no working proxy"),
+        (result(BAD, GOOD), "answering", "Only some requests fail"),
+        (result(GOOD, SILENT, BAD), "failing", "Check that the container listens on x-skep.port"),
+        (result(FOREIGN, FOREIGN), "failing", "The proxy has no router"),
+        (result(SILENT, UNTRUSTED), "failing", "skep found no error about this name in the log of proxy"),
+        (result(SILENT), "failing", "No proxy runs"),
+    ],
+)
+def test_proxies_decide_the_state_and_visitors_the_problem(last: Result, state: str, advice: str) -> None:
+    watch = watched(result(GOOD, GOOD), last, last)
+    assert (watch.state, bool(watch.record.failure)) == (state, bool(advice))
+    assert not advice or failure_of(last)[1].startswith(advice)
+
+
+def test_dns_is_no_problem_before_it_has_worked() -> None:
+    assert watched(*[result(FOREIGN, GOOD)] * 9).record == UrlRecord("new", answered=("shop.test",))
+
+
+def test_unknown_proxies_prove_no_failure() -> None:
+    watch = watched(*[Result(DOMAIN, SILENT, None)] * 9)
+    assert (watch.state, watch.record) == ("unknown", UrlRecord())
+
+
+@pytest.mark.parametrize("is_accident", [False, True])
+def test_a_round_excuses_a_dead_domain_unless_another_host_fails(is_accident: bool) -> None:
+    disruptions = {"node": Disruption("", is_of_hosts=True, is_accident=is_accident)}
+    dead = result(SILENT, GOOD)
+    watch = watched(result(GOOD, GOOD), dead, dead, is_maintained=True, disruptions=disruptions)
+    assert bool(watch.record.failure) is is_accident
+
+
+@pytest.mark.parametrize(
+    ("line", "quoted"),
+    [
+        (
+            "\x1b[90m2027-01-15T08:00:00Z\x1b[0m \x1b[31mERR\x1b[0m Unable to obtain ACME certificate for domains "
+            '\x1b[36merror=\x1b[0m"acme: error: 400\\ninvalid \\"email\\"" domains=["shop.test"]',
+            'acme: error: 400 invalid "email"',
+        ),
+        (
+            '{"level":"error","error":"get https://ca/a?token=1 failed","message":"no certificate for shop.test"}',
+            "get https://ca/a failed",
+        ),
+        ('T ERR Unable to obtain ACME certificate error="no" domains=["www.shop.test","shop.test.org"]', ""),
+        ('10.0.0.1 - - "GET /certificate?error=1 HTTP/2.0" 200 "https://shop.test/"', ""),
+    ],
+)
+def test_a_proxys_last_error_about_the_name_is_quoted(line: str, quoted: str) -> None:
+    older = 'T ERR no certificate for shop.test error="older"'
+    assert certificate_error([older, line], "shop.test") == (quoted or "older")

@@ -7,6 +7,7 @@ from typing import ClassVar
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
+from skep.cli.dead_domains import dead_domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, moment, plain, say
 from skep.cli.polling import reject_stale
@@ -155,7 +156,9 @@ class TransferRequests(ABC):
 
     def _success(self, ended: View) -> Iterator[str]:
         yield self.result(ended)
-        if ended["services"] and ended["outageSeconds"]:
+        if ended["services"] and (dead := dead_domain_lines(self.client)):
+            yield from dead
+        elif ended["services"] and ended["outageSeconds"]:
             outage = duration_text(round(ended["outageSeconds"], 1))
             yield f"The outage of {', '.join(ended['services'])} lasted {outage}."
         yield from self.next_steps(ended)

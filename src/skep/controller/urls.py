@@ -143,7 +143,7 @@ class Urls:
     def probe_soon(self, cluster: str) -> None:
         """Probe the cluster's services that seem well, so that one alert can name all that an event has hit."""
         for name, service in self._services.items() if self._observations.is_ready() else ():
-            if service.watch.failing_s == math.inf and self._cluster(name) == cluster:
+            if service.watch.failing_s == math.inf and not service.lock.locked() and self._cluster(name) == cluster:
                 self._tasks.wake(name)
 
     def _follow(self, key: Key, document: SpecDocument | None) -> None:

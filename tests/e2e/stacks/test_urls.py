@@ -97,7 +97,7 @@ def test_a_domain_is_probed_through_the_proxy_and_its_error_quoted(skep: Proxied
     skep.run("stack", "deploy", "-c", str(file), "--resolve-image=never", "--detach", "shop")
 
     def domains() -> list[tuple[str, list[bool], str, bool]]:
-        urls = [view["url"] for view in skep.read("status")["objects"] if view.get("url")]
+        urls = [view["url"] for view in skep.read("status")["workloads"] if view.get("url")]
         return [
             (
                 one["state"],

@@ -13,7 +13,6 @@ class UrlFeature(Feature):
         probes = core.world.url_probes
         proxies = Proxies(core.world.clusters, core.clock)
         clock = core.clock
-        self._wakeups = core.world.wakeups
         self.urls = Urls(
             probes,
             proxies,
@@ -30,5 +29,4 @@ class UrlFeature(Feature):
         await self.urls.begin()
 
     def start(self, supervisor: Supervisor) -> None:
-        self._wakeups.listeners.append(self.urls.probe_soon)
         supervisor.start(URLS, self.urls.run)

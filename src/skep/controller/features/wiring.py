@@ -149,6 +149,7 @@ def _connect_status(features: Features) -> None:
     core = features.core
     status = core.status
     status.url_of = features.urls.urls.view
+    status.monitor.on_node_down = features.urls.urls.probe_soon
     status.monitor.last_backups = features.backups.last_good
     # A background task that fails only because of a known outage is no problem of its own.
     core.supervisor.has_outage = features.alerts.has_outage

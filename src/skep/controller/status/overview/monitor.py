@@ -129,6 +129,8 @@ class Monitor:
         """Returns the last good backup of each volume of a cluster."""
         self.advise: Callable[[ProblemView], ProblemView] = lambda problem: problem
         """Adapts a problem's advice to the way in which this server was set up."""
+        self.on_node_down: Callable[[str], None] = lambda cluster: None
+        """Is called with the cluster of each node that has just been found down."""
 
     # --- Requests
 
@@ -416,6 +418,9 @@ class Monitor:
             self._node_problems = [
                 Incident(f.node, problem, f.is_maintained) for f in facts.values() if (problem := node_problem(f))
             ]
+            for id, node in nodes.items():
+                if node.state in DOWN and f"node/{id}" not in self._down:
+                    self.on_node_down(node.cluster)
             self._down = {f"node/{id}": fact.volumes for id, fact in facts.items() if fact.node.state in DOWN}
             self._nodes = nodes
             self._readings = readings
