@@ -23,6 +23,7 @@ from skep.model.service_drain import (
     is_halted,
     is_settled,
     is_updating,
+    may_stop_first,
     should_move_first,
     with_nodes_allowed,
     with_nodes_excluded,
@@ -150,9 +151,14 @@ class ServiceMover:
         return [s for s in await self._movable_services(node) if is_settled(s) or node.id in excluded_nodes(s.spec)]
 
     async def _movable_services(self, node: Node) -> Sequence[Service]:
-        """Return the movable services whose replicas on the node all use the current template.
+        """Return the services on the node for which a move is gentler than the drain."""
+        return await self._services_on(node, lambda s, count: s.name not in self._left and should_move_first(s, count))
 
-        A service whose move would also replace other replicas is left to the drain.
+    async def _services_on(self, node: Node, is_wanted: Callable[[Service, int], bool]) -> Sequence[Service]:
+        """Return the wanted services whose replicas on the node all use the current template.
+
+        `is_wanted` gets the number of those replicas. A service whose move would also replace other replicas is left to
+        the drain.
         """
         manager = await self._manager()
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
@@ -160,7 +166,7 @@ class ServiceMover:
             return []
         replicas = Counter(task.service_id for task in tasks)
         here = [service for service in await manager.services() if service.id in replicas]
-        found = [s for s in here if s.name not in self._left and should_move_first(s, replicas[s.id])]
+        found = [s for s in here if is_wanted(s, replicas[s.id])]
         current = [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
         return [s for s in current if not await self._disturbs_others(s, node)]
 
@@ -179,6 +185,16 @@ class ServiceMover:
 
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
+            await self._change(service, constrained, may_rerun=False)
+
+    async def evict(self, node: Node, names: Collection[str]) -> None:
+        """Move those of these services that stop first. A drain would do the same, but stop all others with them."""
+
+        def constrained(spec: JsonObject) -> JsonObject:
+            return spec if node.id in excluded_nodes(spec) else with_nodes_excluded(spec, [node.id])
+
+        self._began_s = self._clock.monotonic_s()
+        for service in await self._services_on(node, lambda s, _: s.name in names and may_stop_first(s)):
             await self._change(service, constrained, may_rerun=False)
 
     async def begin_one(self, node: Node, service_id: str) -> None:

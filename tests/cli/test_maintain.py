@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import NotReadyError
-from skep.model.maintenance import NodeProgress, RoundState, RoundStep, Work
+from skep.model.maintenance import DomainOutage, NodeProgress, RoundState, RoundStep, Work
+from skep.model.urls import DomainView, ProxyView, UrlState, UrlView
 from tests.api.front_double import FrontDouble
 from tests.api.maintenance_double import NODES, PLAN, ROUND
 from tests.cli.shell import Shell, check_golden
@@ -32,13 +33,29 @@ def test_a_round_is_followed_through_the_reboot_of_the_server(shell: Shell, fron
     result = shell.skep("maintain", "prod", *words)
     assert [line.partition("s ")[2] for line in result.err.splitlines()] == [
         "rebooting node manager-1",
-        "no server leads",
+        "waiting for skep's servers, which the work on node manager-1 may interrupt",
         "node manager-1 is done: the command succeeded; rebooted",
         "testing the overlay of node worker-1",
     ]
     [request] = front.maintenance.calls
     assert (result.code, request.work, request.ignored) == (0, Work(words[1], "always", 7200), ("worker-2",))
     check_golden("maintain", result.out)
+
+
+def test_an_outage_that_no_reboot_explains_is_quoted(shell: Shell, front: FrontDouble) -> None:
+    front.maintenance.states = deque([ROUND, ROUND, NotReadyError("the store is closed"), SUCCEEDED])
+    assert "the store is closed" in shell.skep("maintain", "prod").err
+
+
+def test_a_plan_begins_with_the_domains(shell: Shell, front: FrontDouble) -> None:
+    proxies = (ProxyView("manager-1", "10.0.0.1", answers=True), ProxyView("worker-1", "10.0.0.2", answers=True))
+    shop = DomainView("shop.test", UrlState.ANSWERING, proxies=proxies, through_dns=UrlState.ANSWERING)
+    url = UrlView("web", "https://shop.test/", UrlState.ANSWERING, domains=(shop,))
+    detail = "it may need db, which waits for its pinned volume until the node is back"
+    outage = DomainOutage("shop.test", "worker-1", "db", detail, is_certain=False)
+    nodes = ("manager-1", "worker-1")
+    front.maintenance.planned = replace(PLAN, urls=(url,), domain_outages=(outage,), proxy_nodes=nodes)
+    check_golden("maintain-domains", shell.skep("maintain", "prod", "--reboot", "always", "--dry-run").out)
 
 
 def test_a_stopped_round_shows_the_last_output_and_the_ways_on(shell: Shell, front: FrontDouble) -> None:

@@ -26,12 +26,13 @@ def poll(
     deadline_s: float = math.inf,
     pause_s: Callable[[], float] = lambda: POLL_S,
     extra_s: Callable[[], float] = lambda: 0.0,
+    explain: Callable[[], str] = lambda: "",
 ) -> Iterator[T]:
     """Yield current results of `read` for the caller's verdict: at least one, and more until the monotonic deadline.
 
     A read is retried for `outage_s` while no server responds, and until the deadline while none leads. `say` gets each
     cause once. The final error gets `advice`, or a user would take the work for failed. "Not found" is raised as it is.
-    `extra_s` postpones the deadline.
+    `extra_s` postpones the deadline. `explain` returns a line to say instead of the cause, if an outage is expected.
     """
     give_up_s = math.inf
     last_cause = ""
@@ -45,7 +46,7 @@ def poll(
                 if not advice or (isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND):
                     raise
                 raise wait_ended(error, advice) from error
-            cause = _outage_text(client, error)
+            cause = explain() or _outage_text(client, error)
             if cause != last_cause:
                 last_cause = cause
                 say(cause)

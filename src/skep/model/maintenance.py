@@ -1,12 +1,14 @@
 """Rounds of maintenance, which run a command on each host of a Swarm and reboot it.
 
-The docstrings of `Work`, `Outage`, `RoundNode`, `RoundPlan` and `Round` become OpenAPI descriptions, so they use the
-JSON field names.
+The docstrings of `Work`, `Outage`, `DomainOutage`, `RoundNode`, `RoundPlan` and `Round` become OpenAPI descriptions, so
+they use the JSON field names.
 """
 
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
+
+from skep.model.urls import UrlView
 
 Reboot = Literal["never", "if-required", "always"]
 
@@ -109,8 +111,9 @@ class NodeProgress(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """An outage of `service`, or of the managers if that is empty. A wait for a pinned volume needs no force.
+    """An outage of `service`, or of the managers if that is empty.
 
+    `isBrief`: it ends once a replacement runs elsewhere. That needs no force, nor does a wait for a pinned volume.
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
     `losesFiles`: it would lose the data in an anonymous volume. No round is started for such a node, even with force.
     """
@@ -120,9 +123,24 @@ class Outage:
     needs_force: bool = True
     leaves_data: bool = False
     loses_files: bool = False
+    is_brief: bool = False
 
     def __str__(self) -> str:
         return f"{self.service}: {self.detail}" if self.service else self.detail
+
+
+@dataclass(frozen=True, slots=True)
+class DomainOutage:
+    """A reason why `domain` is down during the turn of the node named `node`: the outage of `service`.
+
+    Without `isCertain`, skep only suspects that the domain needs that service.
+    """
+
+    domain: str
+    node: str
+    service: str
+    detail: str
+    is_certain: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,12 +161,19 @@ class RoundNode:
 
 @dataclass(frozen=True, slots=True)
 class RoundPlan:
-    """The nodes of a round, in order. It starts only if there are no `obstacles`."""
+    """The nodes of a round, in order. It starts only if there are no `obstacles`.
+
+    `urls` have the cluster's domains, just probed. `domainOutages` are in the order of the nodes.
+    `proxyNodes` names the nodes that run a proxy. A domain whose DNS leads to one node alone is also down in its turn.
+    """
 
     cluster: str
     nodes: tuple[RoundNode, ...]
     warnings: tuple[str, ...] = ()
     obstacles: tuple[str, ...] = ()
+    urls: tuple[UrlView, ...] = ()
+    domain_outages: tuple[DomainOutage, ...] = ()
+    proxy_nodes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +230,8 @@ class Visit:
     is_given_up: the node only has to be activated.
     watched: the IDs of the services that had replicas on it, and lacked none.
     accepted: the names of the services that may have an outage.
+    brief: those of them that start again on other nodes.
+    clients: the names of the services that may crash for the lack of them.
     may_halt_swarm: the managers may have one too.
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
@@ -232,6 +259,8 @@ class Visit:
     has_tried_ports: bool = False
     dependants: tuple[str, ...] = ()
     has_awaited_runs: bool = False
+    brief: tuple[str, ...] = ()
+    clients: tuple[str, ...] = ()
 
     @property
     def awaits_command(self) -> bool:
@@ -284,6 +313,14 @@ class PublishedPort:
     reply: PortReply = PortReply.NONE
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class Route:
+    """The way to a domain through the proxy on the node with this name."""
+
+    domain: str
+    node: str
+
+
 @dataclass(frozen=True, slots=True)
 class StoredRound:
     """A round together with the progress that a new leader needs to resume it.
@@ -291,6 +328,8 @@ class StoredRound:
     unmoved: the IDs of the services that are spread no further.
     ports: the published ports, with the replies that they gave before the nodes' turns.
     urls: the names of the services whose URLs have answered before a turn.
+    routes: those that have worked before a turn.
+    recovering: the `Visit.clients` of recent turns. Their crashes are excused until the wall time `recovered_s`.
     """
 
     round: Round
@@ -299,6 +338,9 @@ class StoredRound:
     unmoved: tuple[str, ...] = ()
     ports: tuple[PublishedPort, ...] = ()
     urls: tuple[str, ...] = ()
+    routes: tuple[Route, ...] = ()
+    recovering: tuple[str, ...] = ()
+    recovered_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,6 +56,11 @@ def should_move_first(service: Service, replicas: int) -> bool:
     return may_start_first(service) or (_is_movable(service) and is_gradual)
 
 
+def may_stop_first(service: Service) -> bool:
+    """Whether an update may move its replicas as a drain would: each stops before its replacement starts."""
+    return _is_movable(service) and _pace(service.spec).get("Order") != "start-first" and is_settled(service)
+
+
 def is_paced(service: Service) -> bool:
     """Whether an update may replace its replicas one after the other."""
     return _is_movable(service) and bool(_pace(service.spec).get("Parallelism"))

@@ -15,7 +15,7 @@ FREQUENT_CRASHES = "FrequentCrashes"
 CRASHES_MIN = 5
 """This many crashes within WINDOW_S count as frequent.
 
-Fewer are usual for a program that exits whenever a deploy, a backup or a patch round stops its database.
+Fewer are usual for a program that exits whenever a deploy or a backup stops its database.
 """
 WINDOW_S = 3600.0
 """How long a crash counts."""
@@ -31,9 +31,12 @@ LOOP_EVENT_S = 600.0
 
 
 def count_crashes(
-    history: CrashHistory, desired: Desired, observed: Observed, wall_s: float
+    history: CrashHistory, desired: Desired, observed: Observed, wall_s: float, *, is_expected: bool = False
 ) -> tuple[CrashHistory, list[Exit]]:
-    """The history after an observation, and the new crashes to report. A changed spec starts a new count."""
+    """The history after an observation, and the new crashes to report. A changed spec starts a new count.
+
+    With `is_expected`, new crashes are not counted: maintenance has stopped a service that this one may need.
+    """
     if not observed.complete:
         return history, []
     if desired.fingerprint not in ("", history.fingerprint) and history.last:
@@ -42,7 +45,7 @@ def count_crashes(
     for exit in _exits(observed):
         if exit.is_crash and abs(wall_s - exit.at_s) < WINDOW_S and _is_news(exit, history.last):
             history = replace(history, fingerprint=desired.fingerprint, last=exit)
-            if _has_lasted(exit) and not desired.once:
+            if _has_lasted(exit) and not (desired.once or is_expected):
                 history = _counted(history, exit)
             reported.append(exit)
     if history.is_frequent and history.last and abs(wall_s - history.last.at_s) >= QUIET_S:

@@ -138,6 +138,51 @@ def test_a_command_that_turns_off_forwarding_stops_the_round(ssh_hosts: SshHosts
     assert "Warning" not in maintain(ssh_skep, "--resume")
 
 
+CRASHING = """
+x-base: &base
+  image: skep/web:1
+  stop_grace_period: 1s
+services:
+  db:
+    <<: *base
+    entrypoint: [sh, -c, 'hostname >/data/index.html; exec httpd -f -p 8080 -h /data']
+    volumes: ["data:/data"]
+    deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role==worker]}}
+  app:
+    <<: *base
+    entrypoint: [sh, -c, 'sleep 3; touch /up; while wget -qT 2 -O /dev/null http://db:8080/; do sleep 3; done; exit 1']
+    healthcheck: {test: "test -e /up", interval: 1s, retries: 30}
+    deploy: {endpoint_mode: dnsrr, restart_policy: {delay: 1s}}
+volumes:
+  data:
+"""
+"""A single replica that stops first, and exits while its database is away."""
+
+
+@pytest.mark.slow
+def test_a_database_stops_last_and_its_crashing_client_alarms_nobody(
+    ssh_hosts: SshHosts, ssh_skep: Skep, tmp_path: Path
+) -> None:
+    fleet, skep = form(ssh_hosts, ssh_skep, 1, 1), ssh_skep
+    manager, worker = fleet.hosts
+    (tmp_path / "compose.yaml").write_text(CRASHING)
+    skep.run("drain", manager.name)
+    skep.run("stack", "deploy", "-c", str(tmp_path / "compose.yaml"), "shop", "--wait")
+    skep.run("activate", manager.name)
+    began = manager.run("date +%s").strip()
+    maintain(skep, "--run", "sleep 30", *only(worker))
+
+    def times(host: SshHost, service: str, event: str) -> list[int]:
+        filters = f"--filter label=com.docker.swarm.service.name={service} --filter event={event}"
+        command = f"docker events --since {began} --until 0s {filters} --format '{{{{.TimeNano}}}}'"
+        return [*map(int, host.run(command).split())]
+
+    assert times(manager, "shop_app", "health_status")[0] < times(worker, "shop_db", "kill")[0]
+    assert times(manager, "shop_app", "die")[1:]
+    assert (fleet.replicas("shop_app").total(), fleet.replicas("shop_db")) == (1, {worker.name: 1})
+    assert "NeedsYou" not in skep.run("events")
+
+
 @pytest.fixture(scope="module")
 def five(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Three managers and two workers with the shop. Its database is on the first worker."""

@@ -65,6 +65,22 @@ def plan(data: SwarmData, **fields: Any) -> tuple[RoundNode, ...]:
 
 
 @pytest.mark.parametrize(
+    ("fields", "update_state", "needs_force"),
+    [({}, "", False), ({"TaskTemplate": DATA}, "", True), ({}, "paused", True)],
+    ids=["stateless", "with data", "failed rollout"],
+)
+def test_a_single_replica_needs_force_only_at_a_risk(fields: Any, update_state: str, needs_force: bool) -> None:
+    single = replace(service(1, UpdateConfig={}, **fields), update_state=update_state)
+    [outage] = next(one for one in plan(swarm("ab", single, "a")) if one.name == "a").outages
+    assert (outage.needs_force, outage.is_brief) == (needs_force, not needs_force)
+
+
+def test_the_node_of_a_single_replica_goes_last_so_that_it_moves_once() -> None:
+    nodes = plan(swarm("abc", service(1, UpdateConfig={}), "a"))
+    assert [(one.name, len(one.outages)) for one in nodes] == [("b", 0), ("c", 0), ("a", 1)]
+
+
+@pytest.mark.parametrize(
     ("count", "down", "is_refused"),
     [
         (1, 0, False),

@@ -10,11 +10,15 @@ from skep.controller.maintenance.rounds import Rounds
 from skep.model.maintenance import Round, RoundRequest, RoundState, RoundStep, Work
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import HELPER_IMAGE
+from skep.model.spec import StackSpec
 from skep.model.views import Caller
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
 from tests.fakes.host_control import System
 from tests.fakes.swarm import SimNode
 from tests.sim.loop import run
 from tests.sim.own_hosts import A, B, C, D, E, managers, new_site, workers
+from tests.sim.stack_files import request
 
 COMMAND = "PASSWORD=hunter2hunter2 apt-get -y dist-upgrade"
 PATCH = Work(COMMAND, "always")
@@ -52,6 +56,12 @@ class Fleet:
         await self.clock.sleep(10)
         self.lowest = WEB["Count"]
         self.sim.world.watch(self._watch)
+
+    async def deploy(self, stack: str, text: str) -> None:
+        files = {"/stack.yml": text.encode(), "/.env": b""}
+        contents = read_stack(["/stack.yml"], stack, Host(files.__getitem__, {}, "/")).contents
+        await self.core.commands.apply(request(StackSpec(stack, contents)), ANN)
+        await self.sim.converged(300)
 
     # --- Servers
 

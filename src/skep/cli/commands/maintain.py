@@ -8,6 +8,7 @@ from typing import Any
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
+from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
 from skep.cli.polling import poll
@@ -42,8 +43,9 @@ def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **o
     For each node, skep waits for its jobs, drains it, runs the command as root through SSH, reboots the host, activates
     the node and tests its overlay. Managers go first. In the end, skep spreads the replicas again.
 
-    A pinned service stops while its node is out. Any other outage, and a single manager, needs --force. The round
-    stops at the first failure, and then waits for --resume or --cancel.
+    The plan names the domains that will be down. A pinned service stops last, and waits for its node. A single replica
+    is down until its replacement has started. Any other outage, and a single manager, needs --force. The round stops
+    at the first failure, and then waits for --resume or --cancel.
 
     Without --run and --reboot, the command shows the last round. It follows a running round, which continues after
     Ctrl-C. Exits 1 if the round stops, or if somebody else cancels it.
@@ -115,7 +117,27 @@ def _start(client: Client, path: str, options: Mapping[str, Any], form: str) -> 
     return dict(client.post(path, body, PLAN_S))
 
 
+def _domain_lines(plan: View) -> Iterator[str]:
+    """Whether each domain answers now, and when it will be down. An older server reports no domains."""
+    if not plan.get("urls"):
+        return
+    yield from (*domain_lines({"url": url} for url in plan["urls"]), "")
+    rows = tuple(
+        (outage["domain"], outage["node"], "down" if outage["isCertain"] else "may be down", outage["detail"])
+        for outage in plan["domainOutages"]
+    )
+    if rows:
+        yield from (*show_whole(Table(("DOMAIN", "TURN OF", "EFFECT", "CAUSE"), rows)), "")
+    else:
+        yield "No turn stops the service, the database or the only proxy of a domain."
+    yield "If a domain's DNS leads to one host alone, the domain is down during that host's turn."
+    if len(plan["proxyNodes"]) > 1:
+        yield plain(f"To avoid that, use an address that follows the proxies on {', '.join(plan['proxyNodes'])}.")
+    yield ""
+
+
 def _plan_lines(plan: View) -> Iterator[str]:
+    yield from _domain_lines(plan)
     rows = tuple(
         (node["name"], node["role"], "skip" if node["state"] == "skipped" else "maintain", node["note"] or "-")
         for node in plan["nodes"]
@@ -141,8 +163,11 @@ def _follow(client: Client, path: str, round: View) -> View:
     progress = PlainProgress()
     outage_s = round["work"]["rebootTimeoutSeconds"]
     advice = plain(f"The round continues. To follow it, run: skep maintain {round['cluster']}")
+    states = poll(
+        client, lambda: client.get(path), progress.say, advice, outage_s=outage_s, explain=lambda: _silence(round)
+    )
     try:
-        for current in poll(client, lambda: client.get(path), progress.say, advice, outage_s=outage_s):
+        for current in states:
             if current["id"] != round["id"]:
                 raise CommandError("the round has ended, and another one has begun. For its result, see `skep events`")
             shown = _news(round)
@@ -156,6 +181,13 @@ def _follow(client: Client, path: str, round: View) -> View:
         progress.say(advice)
         raise
     return round
+
+
+def _silence(round: View) -> str:
+    """The line for an outage of skep or its store that the round's own work explains, or ""."""
+    if round["step"] not in ("run", "reboot", "return"):
+        return ""
+    return plain(f"waiting for skep's servers, which the work on node {_node_name(round)} may interrupt")
 
 
 def _news(round: View) -> list[str]:
@@ -215,9 +247,8 @@ def _stop_text(round: View) -> str:
     command = f"skep maintain {round['cluster']}"
     node = _node_name(round)
     outages = (outage for entry in round["nodes"] if entry["id"] == round["nodeId"] for outage in entry["outages"])
-    down = [
-        outage["service"] for outage in outages if outage["service"] and round["step"] in ("run", "reboot", "return")
-    ]
+    lasting = [outage["service"] for outage in outages if outage["service"] and not outage.get("isBrief")]
+    down = lasting if round["step"] in ("run", "reboot", "return") else []
     lines = [round["error"]]
     if down:
         lines.append(f"The outage of {', '.join(down)} lasts until node {node} is active again.")

@@ -39,13 +39,13 @@ class MaintenanceFeature(Feature):
         self.rounds = Rounds(records, parts, drains.nodes, core.hosts, core.event_log)
         self._schedules = MaintenanceSchedules(core.catalog, core.hosts, self.rounds, clock)
         self._scheduler = core.scheduler(self._schedules)
-        self._problems = MaintenanceProblems(records, world.clusters, clock, core.publish)
+        self.problems = MaintenanceProblems(records, world.clusters, clock, core.publish)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.rounds.driver.begin(is_restored=is_restored)
 
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start("maintenance", self.rounds.driver.run)
-        supervisor.repeat("maintenance problems", self._problems.step, self._problems.alarm)
+        supervisor.repeat("maintenance problems", self.problems.step, self.problems.alarm)
         self._scheduler.start()
         supervisor.repeat("scheduled maintenance", self._schedules.step, self._schedules.alarm)

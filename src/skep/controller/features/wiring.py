@@ -151,6 +151,9 @@ def _connect_status(features: Features) -> None:
     status.url_of = features.urls.urls.view
     status.monitor.on_node_down = features.urls.urls.probe_soon
     status.monitor.last_backups = features.backups.last_good
+    # An application that crashes while a round has stopped its database needs nobody.
+    status.monitor.excuse = features.maintenance.problems.excuse
+    core.observations.expects_crashes = core.maintenance_holds.expects_crashes
     # A background task that fails only because of a known outage is no problem of its own.
     core.supervisor.has_outage = features.alerts.has_outage
     if features.source:

@@ -92,7 +92,15 @@ class MemberKind(KindHandler):
         parts = self._parts
         backend = self._backend(records.term)
         reconciler = Reconciler(
-            backend, parts.catalog, records, parts.event_log, actions, parts.clock, parts.rng, parts.late_calls.hold
+            backend,
+            parts.catalog,
+            records,
+            parts.event_log,
+            actions,
+            parts.clock,
+            parts.rng,
+            parts.late_calls.hold,
+            self._observations.expects_crashes,
         )
         self._observations.add(self.kind, reconciler)
         return reconciler

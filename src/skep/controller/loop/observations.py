@@ -1,7 +1,7 @@
 """Gives the parts outside the reconcile loop each object's stored record and the result of its last reconcile."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.controller.loop.reconciler import Drains, LastReconcile, Reconciler
@@ -49,6 +49,8 @@ class Observations:
         self._reconcilers: dict[Kind, Reconciler] = {}
         self.ready = asyncio.Event()
         self.is_follower = False
+        self.expects_crashes: Callable[[str], bool] = lambda workload: False
+        """Whether a round of maintenance explains a workload's present crashes."""
 
     def begin(self, records: RecordRepository) -> None:
         self._records = records

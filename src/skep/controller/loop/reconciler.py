@@ -283,6 +283,7 @@ class Reconciler:
     """Reconciles the objects of one backend. The caller must run only one reconcile per key at a time (W2).
 
     `lingers` says why a deleted object must stay although it has no members, or returns "".
+    `expects_crashes` says whether a round of maintenance explains a workload's present crashes.
     """
 
     def __init__(
@@ -295,7 +296,9 @@ class Reconciler:
         clock: Clock,
         rng: random.Random,
         lingers: Callable[[Key], str] = lambda key: "",
+        expects_crashes: Callable[[str], bool] = lambda workload: False,
     ) -> None:
+        self._expects_crashes = expects_crashes
         self._backend = backend
         self._catalog = catalog
         self._records = records
@@ -425,7 +428,9 @@ class Reconciler:
             kept = tuple(a for a in plan.actions if _keeps_members(a, desired))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
-        history, crashes = count_crashes(record.crashes, desired, observed, self._clock.wall_s())
+        wall_s = self._clock.wall_s()
+        is_expected = self._expects_crashes(key.name)
+        history, crashes = count_crashes(record.crashes, desired, observed, wall_s, is_expected=is_expected)
         updated = self._updated_record(replace(record, crashes=history), desired, observed, plan, ledger)
         try:
             await self._records.write(updated)

@@ -35,6 +35,7 @@ class _Stage:
     since_s: the monotonic time at which this server first saw the state.
     message, output: the reason for the wait, and the output of the host's command so far.
     error: the error of the last act, or "".
+    failing_s: the monotonic time of the first error in this state, or infinite.
     """
 
     stored: StoredRound
@@ -43,6 +44,7 @@ class _Stage:
     message: str = ""
     output: str = ""
     error: str = ""
+    failing_s: float = math.inf
 
 
 class RoundDriver:
@@ -128,8 +130,15 @@ class RoundDriver:
         return self._pause_s(cluster)
 
     async def _after_error(self, cluster: str, error: str) -> float:
-        self._stages[cluster].message = error
+        stage = self._stages[cluster]
+        stage.message = self._expected_silence(stage) or error
         return self._pause_s(cluster)
+
+    def _expected_silence(self, stage: _Stage) -> str:
+        """The message in place of an error that the round's own work explains, or "". A lasting error is shown."""
+        now_s = self._clock.monotonic_s()
+        stage.failing_s = min(stage.failing_s, now_s)
+        return steps.expected_silence(stage.stored.round) if now_s - stage.failing_s < steps.GRACE_S else ""
 
     def _pause_s(self, cluster: str) -> float:
         age_s = self._clock.monotonic_s() - self._stages[cluster].since_s
@@ -164,7 +173,8 @@ class RoundDriver:
         if isinstance(decision, Wait):
             if decision.act and stage.error:
                 decision = replace(decision, why=f"{decision.why}: {stage.error}")
-            stage.message = decision.why
+            has_error = facts.error or (decision.act and stage.error)
+            stage.message = (self._expected_silence(stage) if has_error else "") or decision.why
             if facts.command:
                 stage.output = facts.command.output
             # A wait that has reached its time limit turns into a new state.

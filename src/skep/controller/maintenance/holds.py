@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.planner.maintenance.holds import excuses, hold_of_backup, hold_of_job
+from skep.planner.maintenance.holds import excuses, expects_crashes, hold_of_backup, hold_of_job
 from skep.ports import Clock
 
 
@@ -36,6 +36,11 @@ class MaintenanceHolds:
     def excuses(self, late_s: float) -> bool:
         """Whether a round explains a job or backup that has been overdue since this wall time."""
         return any(excuses(document, late_s, self._clock.wall_s()) for document in self._records.all().values())
+
+    def expects_crashes(self, workload: str) -> bool:
+        """Whether a round has interrupted a service that the workload may need."""
+        rounds = (document.last for document in self._records.all().values() if document.last)
+        return any(expects_crashes(stored, workload, self._clock.wall_s()) for stored in rounds)
 
     @contextmanager
     def starting_backup(self, cluster: str) -> Iterator[None]:

@@ -10,7 +10,7 @@ from skep.controller.maintenance.records import MaintenanceRecords
 from skep.model.maintenance import Maintenance
 from skep.model.overview import ProblemView
 from skep.planner.maintenance import steps
-from skep.planner.maintenance.reports import problems_of
+from skep.planner.maintenance.reports import excused, problems_of
 from skep.ports import Clock
 
 
@@ -33,6 +33,11 @@ class MaintenanceProblems:
         self._publish = publish
         self.alarm = Alarm(clock)
         records.listeners.append(self.alarm.ring)
+
+    def excuse(self, problem: ProblemView, before: ProblemView | None) -> ProblemView:
+        """The problem as routine work, if its cluster's round explains it. `before` is its previous state."""
+        stored = self._records.of(problem.cluster).last
+        return excused(problem, before, stored, self._clock.wall_s()) if stored else problem
 
     def _update(self) -> list[str]:
         """Publish the present problems, and return the clusters that have any."""

@@ -62,8 +62,9 @@ class Rounds:
     # --- New rounds
 
     async def plan(self, request: RoundRequest) -> RoundPlan:
-        """Preview a round. This logs in to the hosts, and changes nothing."""
-        plan = plans.plan(request, await self._survey(request))
+        """Preview a round. This logs in to the hosts, probes the URLs, and changes nothing."""
+        survey = await self._survey(request)
+        plan = plans.plan(request, replace(survey, urls=await self._parts.urls.probe_cluster(request.cluster)))
         other = _open_round_obstacle(self.records.of(request.cluster))
         return replace(plan, obstacles=(other, *plan.obstacles)) if other else plan
 

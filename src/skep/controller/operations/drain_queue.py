@@ -7,7 +7,7 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 import asyncio
 import math
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -22,7 +22,7 @@ from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
-from skep.model.engine import Node
+from skep.model.engine import ALIVE_STATES, Node
 from skep.model.errors import RefusedError
 from skep.model.nodes import (
     DRAIN_LABEL,
@@ -40,7 +40,7 @@ from skep.model.views import DrainEffectView
 from skep.model.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, pending_replicas, slots_to_move
 from skep.planner.backups.targets import after_move
-from skep.planner.explain.drain_effects import drain_effects, harm, move_effects, transfer_effect
+from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, move_effects, transfer_effect
 from skep.planner.render.constraints import is_open
 from skep.planner.volumes.real_mounts import MountReport, live_containers, with_files
 from skep.planner.volumes.sites import SwarmData
@@ -421,7 +421,7 @@ class _Attempt:
 
         if runs and not self.drain.force and not await self._wait(have_runs_ended, timeout_s):
             return f"run {', '.join(runs)} had not ended after {timeout_s:.0f} s"
-        return await self._move_services(held, predict, timeout_s)
+        return await self._move_services(held, predict, timeout_s) or await self._evict_early(predict, timeout_s)
 
     async def _move_services(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
         """Wait for the groups and for rollouts, then move the replicas. Return why to cancel the drain, or ""."""
@@ -463,6 +463,38 @@ class _Attempt:
         if failure := await moves.failure(node):
             return failure
         return f"could not move {', '.join(stuck)}" if stuck else ""
+
+    async def _evict_early(self, predict: Predict, timeout_s: float) -> str:
+        """Replace the replicas that stop first, while pinned services and proxies still run on the node.
+
+        Returns why to cancel the drain, or "".
+        """
+        steps = self._steps
+        manager = await steps.manager()
+        if not (names := early_leavers(await predict(), await manager.services())):
+            return ""
+        async with self._lock:
+            await self.check()
+            await steps.moves.evict(self.node, names)
+        services = (service for service in await manager.services() if service.name in names)
+        leaving = {service.id: service.name for service in services if self.node.id in excluded_nodes(service.spec)}
+        slots = frozenset(slot for slot in self._slots if slot.service in leaving)
+        have_started = steps.replacement_check(slots)
+
+        async def have_moved() -> bool:
+            here = (task for task in await steps.tasks_on(self.node) if task.service_id in leaving)
+            return not any(task.state in ALIVE_STATES for task in here) and await have_started()
+
+        def listed(slots: Iterable[Slot]) -> str:
+            return ", ".join(f"{leaving[slot.service]}.{slot.number}" for slot in sorted(slots))
+
+        if not slots:
+            return ""
+        self.progress = f"moving {listed(slots)}"
+        if await self._wait(have_moved, timeout_s * MOVES_SHARE if self.drain.force else timeout_s) or self.drain.force:
+            return ""
+        missing = (await pending_replicas(manager, slots)).all or slots
+        return f"{listed(missing)} had not started elsewhere after {timeout_s:.0f} s"
 
     async def _await_moves(self, timeout_s: float) -> list[str]:
         """Wait for the replicas to move, and name those that did not.
@@ -516,12 +548,13 @@ class _Attempt:
         self.progress = "waiting for the remaining containers to stop"
         if not await self._wait(lambda: steps.is_empty(node), timeout_s):
             return f"containers were still stopping after {timeout_s:.0f} s"
+        if self.drain.accepted:
+            return ""  # an outage has begun, and the round knows which replicas can start during it
         self.progress = "waiting for the replacements to start"
         await self._wait(steps.replacement_check(self._slots, frozenset(self._stopping)), timeout_s)
         manager = await steps.manager()
         pending = await pending_replicas(manager, self._slots)
         names = {service.id: service.name for service in await manager.services()}
-        names = {id: name for id, name in names.items() if not (self.drain.accepted and id in self._stopping)}
         missing = ", ".join(f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names)
         return f"{missing} had not started elsewhere when the drain ended" if missing else ""
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
-from skep.model.json import number_at, object_at, value_at
+from skep.model.json import list_at, number_at, object_at, value_at
 from skep.model.nodes import DrainMove
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import (
@@ -116,6 +116,19 @@ def transfer_effect(transfer: Reservation) -> DrainEffectView:
     wait = wait_command(noun, name, transfer.kind)
     detail = f"the {transfer.kind} of this {noun} would fail; wait for it with `{wait}`"
     return DrainEffectView(name, 0, 0, "stop", detail, needs_force=True)
+
+
+def early_leavers(effects: Sequence[DrainEffectView], services: Sequence[Service]) -> set[str]:
+    """Name the services whose replicas should be replaced before the drain itself, although they stop first.
+
+    That keeps the outage of the others short: of those that wait for the node, and of a proxy, to whose host visitors
+    may still come. Without such a service on the node, the result is empty.
+    """
+    public = {service.name for service in services if list_at(service.spec, "EndpointSpec", "Ports")}
+    stopping = (effect for effect in effects if effect.effect == "stop" and effect.replicas)
+    if not any(effect.needs_force or effect.service in public for effect in stopping):
+        return set()
+    return {effect.service for effect in effects if effect.effect == "replace" and not effect.volumes}
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:

@@ -508,6 +508,8 @@ def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> Pro
 
 def can_become_overdue(problem: ProblemView) -> bool:
     """Whether time alone can hand the problem to the user."""
+    if problem.reason == "InterruptedByMaintenance":  # its excuse runs out
+        return True
     return problem.attention is Attention.UNDER_WAY and _GRACE_S.get(problem.reason, NEVER) < NEVER
 
 

@@ -10,6 +10,7 @@ each check of the plan is made again just before a node's turn. An outage that n
 has not got it stops the round, or makes a scheduled one skip the node. While other managers are down, no force
 takes out one that the quorum needs.
 
-`published_ports.py` compares the ports before and after a turn, and `spreading.py` chooses the replicas that
-return. `holds.py` lets jobs and backups wait for a round. `reports.py` words events and problems.
+`published_ports.py` compares the ports before and after a turn. `domains.py` does so for the proxies, and predicts
+the outages of domains. `spreading.py` chooses the replicas that return. `holds.py` lets jobs and backups wait for a
+round. `reports.py` words events and problems.
 """

@@ -12,6 +12,7 @@ from skep.model.json import number_at, value_at
 from skep.model.maintenance import Outage
 from skep.model.nodes import Availability, availability_of, serves
 from skep.model.runs import RUN_LABEL
+from skep.model.service_drain import is_settled
 from skep.model.service_update import may_complete
 from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
@@ -82,7 +83,9 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
     lasting = [effect for effect in effects if effect.service not in jobs]
     idle = (effect for effect in effects if effect.service in jobs and effect.pinned and not effect.replicas)
     lasting += (replace(effect, detail=f"its runs wait for volume {', '.join(effect.volumes)}") for effect in idle)
-    return (*own, *(_outage(one) for one in lasting if one.needs_force))
+    short = short_services(swarm)
+    sound = {service.name for service in swarm.services if is_settled(service) and service.id not in short}
+    return (*own, *(_outage(one, is_sound=one.service in sound) for one in lasting if one.needs_force))
 
 
 def no_spare(node: Node, nodes: Sequence[Node]) -> str:
@@ -93,10 +96,13 @@ def no_spare(node: Node, nodes: Sequence[Node]) -> str:
     return _NO_SPARE.get(managers, "")
 
 
-def _outage(effect: DrainEffectView) -> Outage:
+def _outage(effect: DrainEffectView, *, is_sound: bool) -> Outage:
+    """`is_sound`: the service has all of its replicas and a finished rollout, so a replacement is likely to start."""
     if effect.loses_files:
         return Outage(effect.service, effect.detail, leaves_data=True, loses_files=True)
     stays = effect.effect == "stop"
+    if is_sound and not stays and not effect.volumes:
+        return Outage(effect.service, effect.detail, needs_force=False, is_brief=True)
     return Outage(effect.service, effect.detail, not (effect.pinned and stays), bool(effect.volumes) and not stays)
 
 
@@ -134,6 +140,13 @@ def dependants(node: Node, swarm: SwarmData, down: Collection[str]) -> set[str]:
     halts = no_spare(node, swarm.nodes)
     tied = (service for service in swarm.services if halts or is_global(service.spec) or scheduler.fitting(service)[1])
     return {service.name for service in (*tied, *_clients(swarm, down)) if RUN_LABEL not in service.labels} | {*down}
+
+
+def sound_clients(swarm: SwarmData, down: Collection[str]) -> dict[str, str]:
+    """The services that lack no replica now, and may crash while those that go `down` are away. Names, by ID."""
+    short = short_services(swarm)
+    clients = (service for service in _clients(swarm, down) if not is_finite_job(service))
+    return {service.id: service.name for service in clients if service.id not in short}
 
 
 def _clients(swarm: SwarmData, servers: Collection[str]) -> list[Service]:

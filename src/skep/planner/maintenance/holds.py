@@ -1,4 +1,4 @@
-"""Decides which due times of jobs and backups wait for a round of maintenance.
+"""Decides which due times of jobs and backups wait for a round of maintenance, and what a round excuses.
 
 A *hold* is the reason for such a wait, or "" if there is none.
 """
@@ -8,6 +8,9 @@ from skep.planner.schedules import LATE_MAX_S
 
 CATCH_UP_S = 300.0
 """The time after a round in which the work that has waited for it may still be running."""
+
+RECOVERY_S = 120.0
+"""The time after a turn in which a service's crashes are still excused. A crash loop outlasts its last crash."""
 
 
 def hold_of_job(stored: StoredRound, workload: str, now_s: float) -> str:
@@ -37,6 +40,15 @@ def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
     began_s = min(round.created_s, due.due_s) if due else round.created_s
     is_on = round.state is RoundState.RUNNING or bool(_node_out(document.last, late_s))
     return began_s <= late_s and (is_on or late_s <= round.ended_s + CATCH_UP_S)
+
+
+def expects_crashes(stored: StoredRound, workload: str, now_s: float) -> bool:
+    """Whether the round has stopped a service that this workload may need, or has only just brought it back."""
+    round = stored.round
+    is_back = round.step in (RoundStep.TEST, RoundStep.SETTLE)
+    has_turn = round.state is RoundState.RUNNING or (round.is_open and not is_back)
+    is_recovering = workload in stored.recovering and 0 < stored.recovered_s - now_s <= RECOVERY_S
+    return is_recovering or (has_turn and workload in stored.visit.clients)
 
 
 def _node_out(stored: StoredRound, now_s: float) -> str:

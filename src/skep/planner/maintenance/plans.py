@@ -6,11 +6,14 @@ from dataclasses import dataclass, field, replace
 
 from skep.model.engine import Node, Task
 from skep.model.hosts import EngineVersions, HostBoot
-from skep.model.maintenance import NodeProgress, RoundNode, RoundPlan, RoundRequest
+from skep.model.maintenance import DomainOutage, NodeProgress, RoundNode, RoundPlan, RoundRequest
 from skep.model.nodes import is_maintained
+from skep.model.urls import UrlView
 from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
+from skep.planner.maintenance.domains import domain_outages
+from skep.planner.urls.proxies import proxies_of
 from skep.planner.volumes.real_mounts import MountReport
 from skep.planner.volumes.sites import SwarmData
 
@@ -42,6 +45,7 @@ class RoundSurvey:
     machines: the group of each node whose machine skep has created.
     faults: why skep cannot work on a host.
     can_probe: the image for the test of an overlay is available.
+    urls: those of the cluster. Only a preview needs them.
     """
 
     swarm: SwarmData
@@ -53,6 +57,7 @@ class RoundSurvey:
     hosts: Mapping[str, HostSurvey] = field(default_factory=dict)
     can_probe: bool = True
     mounts: MountReport = field(default_factory=MountReport)
+    urls: Sequence[UrlView] = ()
 
 
 def left_out(node: Node, survey: RoundSurvey) -> str:
@@ -73,12 +78,14 @@ def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
     swarm = survey.swarm
     nodes = []
     strays: dict[str, str] = {}
-    for node in sorted(chosen, key=lambda one: (checks.rank_of(one), one.name, one.id)):
+    down: list[DomainOutage] = []
+    for node in sorted(chosen, key=lambda one: _place(one, survey)):
         effects = survey.predict(node, swarm)
         planned = _planned(request, survey, node, effects)
         nodes.append(planned)
         if planned.state is NodeProgress.PENDING:
             strays = {one.service: one.detail for one in effects if one.volumes and one.effect != "stop"} | strays
+            down += domain_outages(node.name, planned.outages, swarm, survey.urls)
             swarm = replace(swarm, tasks=_after_drain(node, swarm))
     taken = [one for one in nodes if one.state is NodeProgress.PENDING]
     hosts = {node.name: survey.hosts[node.id] for node in taken if node.id in survey.hosts}
@@ -88,7 +95,18 @@ def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
         warnings += (NO_PROBE,)
     warnings += tuple(survey.mounts.on({node.id for node in taken}).cautions)
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
-    return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
+    proxy_nodes = tuple(proxy.node for proxy in proxies_of(survey.swarm))
+    return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles, tuple(survey.urls), tuple(down), proxy_nodes)
+
+
+def _place(node: Node, survey: RoundSurvey) -> tuple[int, int, str, str]:
+    """The key for the order of the nodes.
+
+    Within a role, the nodes with brief outages go last. Swarm prefers an emptied node for their replicas, which then
+    need not move a second time.
+    """
+    outages = checks.outages_of(node, survey.swarm, survey.predict(node, survey.swarm))
+    return checks.rank_of(node), sum(outage.is_brief for outage in outages), node.name, node.id
 
 
 def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Sequence[DrainEffectView]) -> RoundNode:

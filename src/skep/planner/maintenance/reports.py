@@ -7,9 +7,16 @@ from skep.model.durations import time_text
 from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, RoundStep, StoredRound
 from skep.model.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
+from skep.planner.maintenance.holds import expects_crashes
 
 KIND = "maintenance"
 """The kind of these problems. Their subject is the cluster."""
+
+INTERRUPTED = "InterruptedByMaintenance"
+"""The reason of a service's problem that a round has probably caused."""
+
+_SYMPTOMS = ("CrashLooping", "Repairing", "Unplaceable")
+"""The reasons that a crashing service shows. A replica that restarts during an election finds no node for a moment."""
 
 SHOWN_S = 86_400.0
 """How long a shortfall, the work that a scheduled round has left undone, is a problem."""
@@ -127,6 +134,30 @@ def _round_problem(stored: StoredRound) -> ProblemView:
     )
 
 
+def excused(problem: ProblemView, before: ProblemView | None, stored: StoredRound, now_s: float) -> ProblemView:
+    """The problem as routine work, if it is that of a service which may only lack what the round has stopped.
+
+    `before` is its previous state. A problem that already needed a user has another cause.
+    """
+    if problem.kind != "workload" or problem.reason not in _SYMPTOMS:
+        return problem
+    if before and before.reason in _SYMPTOMS and before.attention is Attention.NEEDS_YOU:
+        return problem
+    if not expects_crashes(stored, problem.name, now_s):
+        return problem
+    return replace(
+        problem,
+        attention=Attention.UNDER_WAY,
+        reason=INTERRUPTED,
+        cause=f"{problem.cause}; maintenance has interrupted a service that it may need",
+        next="skep expects it to recover once that is back",
+        next_at_s=0.0,
+        advice="",
+        command=f"skep maintain {stored.round.cluster}",
+        remedy=None,
+    )
+
+
 def left_behind(stored: StoredRound) -> str:
     """The end of a sentence that names the node which the round has taken out, or ""."""
     round = stored.round
@@ -134,7 +165,7 @@ def left_behind(stored: StoredRound) -> str:
         return f", and node {stored.move.source} may still be paused"
     if round.node is None or round.step in (RoundStep.TEST, RoundStep.SETTLE):
         return ""
-    down = listing(list(stored.visit.accepted)) if stored.visit.accepted else ""
+    down = listing([name for name in stored.visit.accepted if name not in stored.visit.brief])
     outage = f", with an outage of {down}" if down else ""
     return f", and node {round.node.name} may still be drained{outage}"
 

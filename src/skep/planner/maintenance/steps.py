@@ -34,8 +34,9 @@ from skep.model.nodes import drain_of, is_maintained, serves
 from skep.model.service_drain import excluded_nodes
 from skep.model.urls import UrlState, UrlView
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance import checks, published_ports, spreading
+from skep.planner.maintenance import checks, domains, published_ports, spreading
 from skep.planner.maintenance.checks import rank_of
+from skep.planner.maintenance.holds import RECOVERY_S
 from skep.planner.maintenance.plans import IGNORED, Predict
 from skep.planner.volumes.sites import SwarmData
 
@@ -155,6 +156,21 @@ def turn_of(round: Round) -> Turn | None:
     return Turn(f"{work} (see `skep maintain {round.cluster}`)", round.node_id, round.step is RoundStep.DRAIN)
 
 
+def expected_silence(round: Round) -> str:
+    """Say what the round waits for if its own work explains errors of the host, the managers or the store, or "".
+
+    The store may be in the Swarm, whose managers hold an election when their leader goes down.
+    """
+    node = round.node
+    if node is None or round.state is not RoundState.RUNNING:
+        return ""
+    if round.step in (RoundStep.REBOOT, RoundStep.RETURN):
+        return f"waiting for node {node.name} to return"
+    if round.step is RoundStep.RUN and node.role != "worker":
+        return f"running the command on node {node.name}"
+    return ""
+
+
 def command_id(round: Round, attempt: int) -> str:
     """The ID of an attempt at the command. A host runs the command once for each ID."""
     return f"{round.id}-{round.node_id}-{attempt}"
@@ -184,7 +200,7 @@ def needs_urls(stored: StoredRound, swarm: SwarmData) -> bool:
     visit = stored.visit
     if round.step is RoundStep.DRAIN:
         return not visit.endpoint
-    is_awaited = round.step in (RoundStep.SETTLE, RoundStep.SPREAD) and bool(stored.urls)
+    is_awaited = round.step in (RoundStep.SETTLE, RoundStep.SPREAD) and bool(stored.urls or stored.routes)
     return is_awaited and not (
         visit.has_tried_ports or visit.is_forced or round.cancelled_by or _short_of_replicas(stored, swarm)
     )
@@ -226,6 +242,15 @@ def _end_turn(stored: StoredRound, state: NodeProgress, note: str = "") -> Store
     """End the present node's turn in this state, and go on to choose the next node."""
     marked = _marked(stored, stored.round.node_id, state, note)
     return replace(_with_round(marked, step=RoundStep.CHECK, node_id="", output=""), visit=Visit())
+
+
+def _recovering(stored: StoredRound, now_s: float) -> StoredRound:
+    """Give the clients of the node's services RECOVERY_S from now to stay up."""
+    if not stored.visit.clients:
+        return stored
+    earlier = stored.recovering if now_s < stored.recovered_s else ()
+    recovering = tuple(sorted({*earlier, *stored.visit.clients}))
+    return replace(stored, recovering=recovering, recovered_s=now_s + RECOVERY_S)
 
 
 def stopped(stored: StoredRound, error: str, now_s: float) -> StoredRound:
@@ -371,11 +396,14 @@ def _begin(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node)
     if not visit.is_forced and (wait := _unaccepted(stored, node, outages, facts.now_s)):
         return wait
     here = {task.service_id for task in swarm.tasks if task.node_id == node.id and task.runs}
-    watched = sorted(here.difference(checks.short_services(swarm)).union(visit.watched))
     accepted = sorted({one.service for one in outages if one.service}.union(visit.accepted))
+    brief = sorted({one.service for one in outages if one.is_brief}.union(visit.brief))
+    clients = checks.sound_clients(swarm, accepted)
+    watched = sorted(here.difference(checks.short_services(swarm)).union(visit.watched, clients))
     begun = _with_round(_marked(stored, node.id, NodeProgress.BEGUN), node_id=node.id)
     version = visit.version or node.engine_version
     begun = _with_visit(begun, endpoint="", version=version, watched=tuple(watched), accepted=tuple(accepted))
+    begun = _with_visit(begun, brief=tuple(brief), clients=tuple(sorted({*clients.values(), *visit.clients})))
     dependants = tuple(sorted(checks.dependants(node, swarm, accepted)))
     begun = _with_visit(begun, may_halt_swarm=bool(checks.no_spare(node, swarm.nodes)), dependants=dependants)
     return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at_step(begun, RoundStep.DRAIN))
@@ -448,14 +476,19 @@ def _drain(stored: StoredRound, facts: RoundFacts) -> Next:
 
 
 def _prepare(stored: StoredRound, facts: RoundFacts) -> Next:
-    """Note the host's login, the replies of its ports, and the URLs that answer, or did until a backup."""
+    """Note the host's login, the replies of its ports, the working routes, and the URLs that answer.
+
+    A URL also counts if it has answered until a backup.
+    """
     if facts.ports is None or facts.urls is None:
         return _await_facts(facts)
     up = (
         url for url in facts.urls if url.state is UrlState.ANSWERING or (url.state is UrlState.HALTED and url.confirmed)
     )
     urls = tuple(sorted({*stored.urls, *(url.service for url in up)}))
-    noted = _with_visit(replace(stored, ports=(*stored.ports, *facts.ports), urls=urls), endpoint=facts.endpoint)
+    routes = tuple(sorted(domains.working_routes(facts.urls).union(stored.routes)))
+    noted = replace(stored, ports=(*stored.ports, *facts.ports), urls=urls, routes=routes)
+    noted = _with_visit(noted, endpoint=facts.endpoint)
     if not facts.ports or any(port.reply.rank for port in noted.ports if port.node_id == stored.round.node_id):
         return noted
     return _warned(noted, f"skep reaches no published port of node {_name(stored)} from outside, so it tests none")
@@ -470,27 +503,32 @@ def _await_answers(stored: StoredRound, facts: RoundFacts, swarm: SwarmData) -> 
     if fault := published_ports.fault(swarm, stored.ports, facts.ports):
         error = f"{fault}. Check the host's firewall, and run `skep doctor {stored.round.cluster}`"
         return Wait(fault, PORTS_S, then=stopped(stored, error, facts.now_s))
-    return _await_urls(stored, facts) or _with_visit(stored, has_tried_ports=True)
+    return _await_urls(stored, facts, swarm) or _with_visit(stored, has_tried_ports=True)
 
 
-def _await_urls(stored: StoredRound, facts: RoundFacts) -> Wait | None:
-    """The wait for URLs that no longer answer, or None. One that a user has stopped or removed is not awaited."""
+def _await_urls(stored: StoredRound, facts: RoundFacts, swarm: SwarmData) -> Wait | None:
+    """The wait for URLs and routes that no longer answer, or None. A stopped or removed URL is not awaited."""
     if facts.urls is None:
-        return _await_facts(facts) if stored.urls else None
+        return _await_facts(facts) if stored.urls or stored.routes else None
     awaited = [url for url in facts.urls if url.service in stored.urls]
     if lost := [f"{url.url} ({url.detail})" for url in awaited if url.state in (UrlState.FAILING, UrlState.UNKNOWN)]:
         return Wait(f"{listing(lost)} no longer {'answer' if len(lost) > 1 else 'answers'}", PORTS_S)
+    if fault := domains.route_fault(stored.routes, facts.urls, swarm, stored.round.ignored):
+        return Wait(fault, PORTS_S)
     if halted := [url.url for url in awaited if url.state is UrlState.HALTED]:
         return Wait(f"waiting for the backup, restore or move that has stopped {listing(halted)}", TURN_S)
     return None
 
 
 def _await_replacements(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node) -> Next:
-    """Wait until the node is empty and its replicas run elsewhere. A drain also ends when its time is up."""
+    """Wait until the node is empty and its replicas run elsewhere. A drain also ends when its time is up.
+
+    The clients of a stopped database are not awaited: they may be unable to start until the node is back.
+    """
     visit = stored.visit
     if facts.tasks_here:
         return Wait(f"containers are still running on node {node.name}", REPLICAS_S)
-    short = [name for name in _short_of_replicas(stored, swarm) if name not in visit.accepted]
+    short = [name for name in _short_of_replicas(stored, swarm) if name not in (*visit.accepted, *visit.clients)]
     if short and not visit.is_forced:
         return Wait(f"{listing(short)} lacks replicas that were on node {node.name}", REPLICAS_S)
     return _at_step(stored, RoundStep.RUN)
@@ -649,6 +687,7 @@ def _activate(stored: StoredRound, facts: RoundFacts) -> Next:
         return stopped(stored, error, facts.now_s)
     if is_maintained(node):
         return Wait(f"activating node {node.name}", GRACE_S, Act.ACTIVATE)
+    stored = _recovering(stored, facts.now_s)
     if stored.visit.is_given_up:
         why = "the round was cancelled" if round.cancelled_by else round.node.note or IGNORED
         return _end_turn(stored, NodeProgress.SKIPPED, "; ".join((why, *_describe_work(stored.visit))))
@@ -718,16 +757,16 @@ def _test(stored: StoredRound, facts: RoundFacts) -> Next:
 def _settle(stored: StoredRound, facts: RoundFacts) -> Next:
     """Step SETTLE: wait until the node's services run again, and ports and URLs answer, before the next node goes."""
     round = stored.round
-    done = _done(stored, round.node.note if round.node else "")
+    done = _done(_recovering(stored, facts.now_s), round.node.note if round.node else "")
     if round.cancelled_by or stored.visit.is_forced:
         awaited = []
         if stored.ports:
             awaited.append("published ports")
-        if stored.urls:
+        if stored.urls or stored.routes:
             awaited.append("URLs")
         untested = f"the {' and '.join(awaited)} have not passed their test after node {_name(stored)}"
         is_untested = awaited and not stored.visit.has_tried_ports
-        return _warned(replace(done, ports=(), urls=()), untested) if is_untested else done
+        return _warned(replace(done, ports=(), urls=(), routes=()), untested) if is_untested else done
     if facts.swarm is None:
         return _await_facts(facts)
     if short := _short_of_replicas(stored, facts.swarm):

@@ -208,6 +208,14 @@ export interface DiskUse {
   inodesFree: number;
 }
 
+export interface DomainOutage {
+  domain: string;
+  node: string;
+  service: string;
+  detail: string;
+  isCertain: boolean;
+}
+
 export interface DomainView {
   name: string;
   state: UrlState;
@@ -571,6 +579,7 @@ export interface Outage {
   needsForce: boolean;
   leavesData: boolean;
   losesFiles: boolean;
+  isBrief: boolean;
 }
 
 export interface Overview {
@@ -854,6 +863,9 @@ export interface RoundPlan {
   nodes: Array<RoundNode>;
   warnings: Array<string>;
   obstacles: Array<string>;
+  urls: Array<UrlView>;
+  domainOutages: Array<DomainOutage>;
+  proxyNodes: Array<string>;
 }
 
 export type RoundState = "running" | "stopped" | "succeeded" | "cancelled";

@@ -131,6 +131,8 @@ class Monitor:
         """Adapts a problem's advice to the way in which this server was set up."""
         self.on_node_down: Callable[[str], None] = lambda cluster: None
         """Is called with the cluster of each node that has just been found down."""
+        self.excuse: Callable[[ProblemView, ProblemView | None], ProblemView] = lambda problem, before: problem
+        """Turns a problem that a round of maintenance has caused into routine work. It also gets the previous state."""
 
     # --- Requests
 
@@ -465,7 +467,7 @@ class Monitor:
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found = [*map(self.advise, found)]
-        caused = map(self.advise, causes.problems())
+        caused = (self.advise(self.excuse(problem, self.previous(problem))) for problem in causes.problems())
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
         problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())

@@ -45,6 +45,7 @@ ROUTINE = frozenset(
         "Maintaining",
         "HostRebooting",
         "WaitingForMaintenance",
+        "InterruptedByMaintenance",
     }
 )
 """The reasons of ordinary work and of users' own commands.
