@@ -385,3 +385,36 @@ def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
     assert "Add `name: shop_data` to volume data of stack store" in laptop.plan()
     write("store", "data", name="shop_data")
     assert "would start empty" not in laptop.plan()
+
+
+def write_domain(laptop: Laptop, stack: str, domain: str) -> None:
+    laptop.project.sim.url_probes.sites[f"https://{domain}/"] = lambda: 200
+    laptop.write(stack, web={**WEB, "x-skep": {"domain": domain, "port": 80}})
+
+
+def test_a_domain_follows_a_new_proxy_and_moves_in_one_install(laptop: Laptop) -> None:
+    traefik = {**WEB, "ports": [{"target": 443, "published": 443, "mode": "host"}]}
+    laptop.write("proxy", top={"networks": {"default": {"name": "proxy"}}}, traefik=traefik)
+    write_domain(laptop, "app", "app.test")
+    write_domain(laptop, "blog", "www.test")
+    assert "would fail" not in laptop.plan()
+    assert laptop.install()[:4] == ["deploy proxy", "ready proxy", "deploy app", "deploy blog"]
+
+    write_domain(laptop, "app", "www.test")
+    assert "www.test also belongs to blog_web in stack blog" in laptop.plan()
+    write_domain(laptop, "blog", "blog.test")
+    assert "x-skep.domain: app.test -> www.test" in laptop.plan()
+    assert "Host" not in laptop.plan()
+    assert laptop.install()[:2] == ["deploy blog", "deploy app"]
+
+
+def test_the_plan_names_a_clash_of_two_new_stacks_once_for_each(laptop: Laptop) -> None:
+    for stack in ("shop", "staging"):
+        laptop.write(
+            stack, web={**WEB, "deploy": {"labels": ["traefik.http.services.shop.loadbalancer.server.port=1"]}}
+        )
+    assert laptop.plan().count("both define Traefik's service shop") == 2
+    assert "\n".join(plan_stacks(None, laptop.read()).lines).count("both define") == 2
+    laptop.install()
+    laptop.write("shop", web={**WEB, "deploy": {"labels": ["traefik.http.services.shop.loadbalancer.server.port=2"]}})
+    assert laptop.plan().count("shop_web and staging_web both define") == 1
