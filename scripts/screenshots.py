@@ -25,16 +25,19 @@ from tests.web.browser import DESKTOP, PHONE, checked_page, chromium, visit
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 SCREENS = ("overview", "service/shop_db", "stack/shop", "data", "source")
+OTHER_DOMAIN = "www.example.test"
 SETTLE_MS = 3000
 LIMITS = {"web": {"cpus": "1", "memory": "256M"}, "uploads": {"memory": "128M"}, "db": {"cpus": "2", "memory": "512M"}}
 
 
 def write_shop(site: Site, release: int) -> None:
-    """The shop with limits, a dump and a drill. Only `web` changes with the release."""
+    """The shop with two domains, limits, a dump and a drill. Only `web` changes with the release."""
     shop, sets = (YAML(typ="safe").load(FILES / "shop" / name) for name in ("compose.yaml", "sets.yaml"))
     services = shop["services"]
     services["db"] |= sets.pop("services")["db"]
     services["web"]["image"] = f"example/shop:{release}"
+    services["web"]["deploy"].pop("labels", None)
+    services["web"]["x-skep"] = {"domain": [DOMAIN, OTHER_DOMAIN], "port": 8080, "ca_file": "ca.pem"}
     services["report"]["x-skep"]["schedule"] = "@every 2m"
     for name, limits in LIMITS.items():
         services[name]["deploy"]["resources"] = {"limits": limits}
@@ -45,6 +48,7 @@ def write_shop(site: Site, release: int) -> None:
 def deploy_from_git(site: Site, server: Gitea) -> None:
     """Install the shop with a source, and push its second release."""
     admin = site.laptop
+    site.internet.point(OTHER_DOMAIN, site.hosts[0].address)
     write_shop(site, 1)
     admin.skep("secret", "set", "git", text=server.ssh_key)
     login = f'ssh_key_file = "secrets/git.age"\nhost_keys = ["{server.host_key}"]'
@@ -83,6 +87,7 @@ def take(page: Page, screen: str, path: Path, *, is_dark: bool = False, is_whole
 def take_all(page: Page) -> None:
     """Wait for the measurements and for the problem of the last commit."""
     expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
+    expect(page.locator(".domain .icon.ok")).to_have_count(2)
     expect(page.locator(".matrix")).not_to_contain_text("?")
     take(page, "overview", IMAGES / "web-overview.png")
     take(page, "service/shop_db", IMAGES / "web-service.png", is_dark=True)

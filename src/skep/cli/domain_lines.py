@@ -64,13 +64,13 @@ class Domain:
         through = f"through {len(self.working)} of {count} {'proxy' if count == 1 else 'proxies'}"
         if self.is_misdirected:
             return f"does not answer through DNS, but {through}"
+        if self.state == "unknown" and self.through_dns == "answering":
+            return "answers through DNS, and is not probed through the proxies"
         if self.state != "answering":
             detail = self.detail if self.is_down else ""
             return ": ".join(filter(None, (RESULTS[self.state], detail)))
         if not self.proxies:
             return "answers"
-        if not self.working:
-            return f"answers through DNS, but {through}"
         return f"answers {through}" + ("" if self.through_dns == "answering" else ", not yet through DNS")
 
 
