@@ -229,7 +229,8 @@ class DetailPage(Page):
 
     def _description(self, state: State, width: int) -> list[Line]:
         problems = state.overview.problems_of(self.subject)
-        draw = ProblemList(state, problems, width, complete=True).draw
+        given = {domain.advice for domain in state.overview.domains if self.subject == ("workload", domain.service)}
+        draw = ProblemList(state, problems, width, complete=True, given=given).draw
         lines = [line for row in range(len(problems)) for line in (*draw(row, ""), [])]
         kind, id = self.subject
         if kind == "node":
