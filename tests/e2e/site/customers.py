@@ -23,7 +23,7 @@ MARGIN_S = 10.0
 
 PORTS = {"proxy": 443, "db": 5432, "uploads": 8080}
 NEEDS = {"orders": {"proxy", "db"}, "uploads": {"proxy", "uploads"}}
-"""The services that each kind of request cannot do without. They have one replica, which is tied to its host."""
+"""The services that each kind of request cannot do without. All but the proxy have one replica, tied to its host."""
 
 
 @dataclass(frozen=True)

@@ -50,11 +50,11 @@ heartbeat_file = "secrets/heartbeat.age"
 
 @dataclass(frozen=True)
 class Site:
-    """All hosts are managers with a server. Each is named here after what only it runs at first."""
+    """All hosts are managers with a server. Each has a proxy, and DNS leads to `front_host`."""
 
     laptop: Laptop
     internet: Internet
-    proxy_host: SshHost
+    front_host: SshHost
     spare_host: SshHost
     data_host: SshHost
     has_sets: bool = False
@@ -63,6 +63,10 @@ class Site:
     @property
     def hosts(self) -> list[SshHost]:
         return self.laptop.hosts
+
+    def point(self, domain: str) -> None:
+        """Let DNS lead to `front_host`, and visitors follow the working proxies."""
+        self.internet.point(domain, self.front_host.address, self.spare_host.address, self.data_host.address)
 
     def deploy(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True, exits: int = 0) -> str:
         """Edit the shop's files, and install."""
@@ -84,6 +88,10 @@ class Site:
         script = f"docker ps --quiet {names} | xargs -r docker inspect -f '{{{{.Id}}}} {{{{.State.StartedAt}}}}'"
         return {line for host in self.hosts for line in host.run(script).splitlines()}
 
+    def certificates(self) -> list[bytes | None]:
+        """The shop's certificate on each host. Raises an error unless each proxy has a valid one."""
+        return [self.internet.certificate(DOMAIN, host.address) for host in self.hosts]
+
     def check_logs(self) -> None:
         """No server has met a bug, and no secret has got out."""
         logs = self.laptop.server_logs()
@@ -93,7 +101,7 @@ class Site:
 
 @contextmanager
 def installed_site(laptop: Laptop) -> Iterator[Site]:
-    """A Swarm that runs the proxy. The volumes of the shop will be on `data_host`."""
+    """A Swarm that runs the proxies. The volumes of the shop will be on `data_host`."""
     with ExitStack() as stack:
         with phase("site: images and hosts"), ThreadPoolExecutor(1) as thread:
             booting = thread.submit(laptop.boot, 3)
@@ -104,9 +112,8 @@ def installed_site(laptop: Laptop) -> Iterator[Site]:
         with phase("site: skep, the Swarm and the proxy"):
             _write_folder(laptop, outside)
             laptop.install()
-            proxy_host = host_in(laptop.skep("stack", "ps", "proxy"), laptop.hosts)
-            outside.point(DOMAIN, proxy_host.address)
-            site = Site(laptop, outside, proxy_host, *(host for host in laptop.hosts if host != proxy_host))
+            site = Site(laptop, outside, *laptop.hosts)
+            site.point(DOMAIN)
             for volume in VOLUMES:
                 laptop.skep("volume", "pin", volume, site.data_host.name)
             laptop.write("stacks/shop/schema.sql", (FILES / "shop" / "schema.sql").read_text())
@@ -114,17 +121,11 @@ def installed_site(laptop: Laptop) -> Iterator[Site]:
         yield site
 
 
-def host_in(output: str, hosts: list[SshHost]) -> SshHost:
-    """The only host whose address a command has printed."""
-    (host,) = (host for host in hosts if host.address in output)
-    return host
-
-
 def _shop_images(engine: HostEngine) -> Iterator[str]:
     entries = [
         *postgres.client_entries(),
         *(Entry(f"usr/bin/{name}", FILES / "app" / name) for name in ("serve", "sql", "report", "witness")),
-        *(Entry(f"www/cgi-bin/{name}", FILES / "app" / name) for name in ("orders", "uploads")),
+        *(Entry(f"www/cgi-bin/{name}", FILES / "app" / name) for name in ("orders", "uploads", "name", "inner")),
     ]
     for release in (1, 2):
         settings = (f"ENV PATH={postgres.search_path()} RELEASE={release}", 'CMD ["serve"]')

@@ -5,7 +5,7 @@ import json
 import socket
 import ssl
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -23,6 +23,8 @@ S3_URL = f"http://{NAME_SERVER}:{S3_PORT}"
 SECRET_PREFIX = "Zq7X"
 """Of every secret value."""
 ANSWER_S = 10.0
+CONNECT_S = 1.0
+"""After this much silence, a visitor turns to the name's next address."""
 
 
 @dataclass
@@ -33,9 +35,8 @@ class Internet:
     bucket: Path
     root: str
     """The only authority that browsers trust, as PEM."""
-    addresses: dict[str, str] = field(default_factory=dict)
-    certificates: set[bytes | None] = field(default_factory=set)
-    """All that `ask` has accepted."""
+    addresses: dict[str, list[str]] = field(default_factory=dict)
+    """Where visitors reach each name. They stay with the first address until it fails, as a floating address does."""
 
     @cached_property
     def _browser(self) -> ssl.SSLContext:
@@ -46,23 +47,43 @@ class Internet:
         self.network.hub.publish(image)
         self.network.engine.docker("rmi", image)
 
-    def point(self, name: str, address: str) -> None:
-        """Set a DNS record."""
-        self.addresses[name] = address
+    def point(self, name: str, address: str, *spare: str) -> None:
+        """Set a DNS record. Only visitors know the `spare` addresses."""
+        self.addresses[name] = [address, *spare]
         self.network.engine.set_address(name, address)
 
-    def ask(self, name: str, method: str, path: str, body: bytes | None = None, **headers: str) -> tuple[int, str]:
+    def _connect(self, name: str, limit_s: float) -> socket.socket:
+        addresses = self.addresses[name]
+        for index, address in enumerate(addresses):
+            with suppress(OSError):
+                plain = socket.create_connection((address, 443), CONNECT_S if addresses[1:] else limit_s)
+                plain.settimeout(limit_s)
+                if index:
+                    self.addresses[name] = addresses[index:] + addresses[:index]
+                return plain
+        raise ConnectionError(f"none of {addresses} accepts connections")
+
+    def ask(
+        self, name: str, method: str, path: str, body: bytes | None = None, limit_s: float = ANSWER_S, **headers: str
+    ) -> tuple[int, str]:
         """The status and text of one request over HTTPS. The status is 0 if no response came."""
         with self.network.engine.network(), closing(http.client.HTTPConnection(name)) as connection:
             try:
-                plain = socket.create_connection((self.addresses[name], 443), ANSWER_S)
-                connection.sock = self._browser.wrap_socket(plain, server_hostname=name)
-                self.certificates.add(connection.sock.getpeercert(binary_form=True))
+                connection.sock = self._browser.wrap_socket(self._connect(name, limit_s), server_hostname=name)
                 connection.request(method, path, body, headers)
                 response = connection.getresponse()
                 return response.status, response.read().decode()
             except (OSError, http.client.HTTPException) as error:
                 return 0, repr(error)
+
+    def certificate(self, name: str, address: str) -> bytes | None:
+        """The certificate that a browser accepts for the name at this address."""
+        with (
+            self.network.engine.network(),
+            socket.create_connection((address, 443), ANSWER_S) as plain,
+            self._browser.wrap_socket(plain, server_hostname=name) as secure,
+        ):
+            return secure.getpeercert(binary_form=True)
 
     def told(self, topic: str) -> list[dict[str, Any]]:
         """The `problems` or `events` that the receiver of alerts has got, in order."""

@@ -9,7 +9,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from tests.e2e.site.customers import Customers, upload, visiting
-from tests.e2e.site.installation import DOMAIN, FILES, NIGHTLY, Site, host_in
+from tests.e2e.site.installation import DOMAIN, FILES, NIGHTLY, Site
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host import NAME_SERVER
 from tests.engines.receivers import Webhook, webhook
@@ -57,7 +57,6 @@ def test_one_command_brings_a_wiped_site_back(site: Site, witness: Webhook) -> N
             resume(site)
         assert outside.bucket_state() != bucket
         assert {problem["reason"] for problem in outside.told("problems")} == {"SitePaused"}
-        assert len(outside.certificates) == 1, "the proxy's certificate has not come back"
         site.check_logs()
 
 
@@ -67,7 +66,6 @@ def deploy(site: Site, witness: Webhook) -> None:
         shop["services"].setdefault(name, {}).update(keys)
     site.laptop.write("stacks/shop/compose.yaml", json.dumps(shop | added, indent=2))
     site.laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\nRELEASE=1\nNIGHTLY={NIGHTLY}\nWITNESS={witness.url}\n")
-    site.laptop.write("stacks/proxy/compose.yaml", "x-skep: {backup: {to: offsite, while: running}}", append=True)
     site.laptop.install()
 
 
@@ -81,7 +79,6 @@ def back_up_and_drill(site: Site) -> set[tuple[str, int]]:
     with visiting(site, uploads_first=True) as customers:
         customers.await_served("1")
         with phase("site: back up"), customers.expecting(down=set()):
-            site.laptop.skep("stack", "backup", "proxy", "--wait")
             began_s = time.monotonic()
             site.laptop.skep("stack", "backup", "shop", "--wait")
         with phase("site: drill"), customers.expecting(down=set()):
@@ -91,7 +88,7 @@ def back_up_and_drill(site: Site) -> set[tuple[str, int]]:
 
 
 def check_data(site: Site, witness: Webhook, backed_up: set[tuple[str, int]]) -> None:
-    site.internet.point(DOMAIN, host_in(site.laptop.skep("stack", "ps", "proxy"), site.hosts).address)
+    """The proxies order new certificates, since DNS leads to the same addresses."""
     customers = Customers(site)
     eventually(lambda: [customers.ask("GET", kind)[0] for kind in ("orders", "uploads")], [200, 200])
     stored = customers.stored()

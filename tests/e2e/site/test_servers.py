@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.site.customers import Customers, visiting
-from tests.e2e.site.installation import DOMAIN, Site
+from tests.e2e.site.installation import Site
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host_systems import BARE_SYSTEMD
 from tests.engines.ssh_hosts import SshHost
@@ -26,7 +26,7 @@ def test_servers_survive_upgrades_and_the_loss_of_their_leader(site: Site, tmp_p
             upgrade(site, second_build(tmp_path))
         with phase("servers: broken upgrade"), customers.expecting(down=set()):
             fail_to_upgrade(site, broken_build(tmp_path))
-        assert (len(started), site.containers()) == (6, started)
+        assert (len(started), site.containers()) == (8, started)
 
         with phase("servers: the leader loses power"):
             cut_power(site, customers)
@@ -35,8 +35,6 @@ def test_servers_survive_upgrades_and_the_loss_of_their_leader(site: Site, tmp_p
             customers.await_served("2")
         with phase("servers: rebuild the host"), customers.expecting(down=set()):
             rebuild(site)
-        with phase("servers: lose the proxy's host"):
-            replace_proxy(site, customers)
         assert customers.acknowledged() <= customers.stored()
     site.check_logs()
 
@@ -104,13 +102,4 @@ def rebuild(site: Site) -> None:
     site.laptop.skep("volume", "backup", "shop_uploads", "--wait")
     eventually(site.internet.open_problems, set())
     assert site.internet.heartbeats.requests
-
-
-def replace_proxy(site: Site, customers: Customers) -> None:
-    """As docs/production.md says. The proxy gets a new certificate on the rebuilt host."""
-    site.proxy_host.stop()
-    eventually(lambda: {("proxy_traefik", "WaitingForVolume")} - site.internet.open_problems(), set())
-    site.internet.point(DOMAIN, site.spare_host.address)
-    site.laptop.skep("volume", "pin", "proxy_certificates", site.spare_host.name, "--force")
-    customers.await_served("2")
-    assert len(site.internet.certificates) == 2
+    assert len({*site.certificates()}) == 3, "the new host's proxy has a certificate of its own"

@@ -50,7 +50,7 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
             run_jobs(site, customers)
         with phase("site: back up"), customers.expecting(down=set()):
             backed_up = back_up(site, customers)
-        with phase("site: patch"), customers.expecting(down={"proxy", "db", "uploads"}):
+        with phase("site: patch"), customers.expecting(down={"db", "uploads"}):
             patch(site, customers)
         assert customers.acknowledged() <= customers.stored()
         # A rollback leaves the data as it is, and says so until the backup by hand has accepted that.
@@ -68,7 +68,6 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
     deploys = [event["reason"] for event in site.internet.told("events") if event["key"] == "stack/shop"]
     assert deploys == ["Deployed"] * 6
     assert site.internet.heartbeats.requests
-    assert len(site.internet.certificates) == 1, "the proxy has lost its certificate in the reboot"
     site.check_logs()
 
 
@@ -132,7 +131,9 @@ def patch(site: Site, customers: Customers) -> None:
         host.run(OFFER_UPGRADE)
     command = "apt-get update && apt-get -y dist-upgrade"
     site.deploy("1", uploads_schedule="@every 30s")
+    certificates = site.certificates()
     site.laptop.skep("maintain", NAME, "--run", command, "--reboot", "if-required")
+    assert site.certificates() == certificates, "a proxy has lost its certificate in the reboot"
     end_frequent_backups(site)
     version_and_boots = "dpkg-query --show kernel; journalctl --list-boots --quiet | wc -l"
     assert [host.run(version_and_boots).split() for host in site.hosts] == [["kernel", "2", "2"]] * 3

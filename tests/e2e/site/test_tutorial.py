@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.laptop import Laptop
-from tests.e2e.site.installation import host_in
 from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
 from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines import debian, restic
@@ -31,9 +30,9 @@ OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
 """A host trusts these once skep has installed the package ca-certificates."""
 
 
-def test_the_tutorial_needs_only_skep_and_ten_commands() -> None:
+def test_the_tutorial_needs_only_skep_and_nine_commands() -> None:
     commands = [part for path, text in SETUP + BACKUP if not path for part in re.split(r"[\n;|&]+", text.strip())]
-    assert len(commands) == 10
+    assert len(commands) == 9
     assert {command.split()[0] for command in commands} == {"skep", "cd"}
 
 
@@ -41,10 +40,10 @@ def test_the_tutorial_needs_only_skep_and_ten_commands() -> None:
 def outside(laptop: Laptop) -> Iterator[Internet]:
     with internet(laptop.network) as outside:
         publish_miniflux(outside)
-        (authority := laptop.network.folder / "authority.pem").write_text(outside.root)
-        laptop.variables |= {"CURL_CA_BUNDLE": str(authority), "no_proxy": DOMAIN}
+        laptop.variables["no_proxy"] = DOMAIN
         for host in laptop.boot(4, BARE_SYSTEMD):
             host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
+        outside.point(DOMAIN, laptop.hosts[0].address)
         yield outside
 
 
@@ -58,7 +57,7 @@ def test_the_tutorial_leads_to_a_site_and_its_rehearsal(laptop: Laptop, outside:
             eventually(lambda: categories(outside), {"All"})
             assert outside.ask(DOMAIN, "POST", "/v1/categories", b'{"title": "Bees"}', Authorization=LOGIN)[0] == 201
             follow(BACKUP, laptop, outside)
-        assert f"https://{DOMAIN}/healthcheck" in laptop.skep("status")
+        assert DOMAIN in laptop.skep("status")
         assert DAILY_WORK
         for command in DAILY_WORK:
             run(command, laptop, outside)
@@ -75,8 +74,9 @@ def rehearse(laptop: Laptop, outside: Internet) -> None:
     """The spare host gets the data, and the real site stays as it is."""
     follow(REHEARSAL, laptop, outside)
     assert categories(outside) == {"All", "Bees"}
-    outside.addresses[DOMAIN] = laptop.hosts[-1].address
-    assert categories(outside) == {"All", "Bees"}
+    to_spare_host = ("--insecure", "--resolve", f"{DOMAIN}:443:{laptop.hosts[-1].address}")
+    restored = laptop.call("curl", *to_spare_host, "-H", f"Authorization: {LOGIN}", f"https://{DOMAIN}/v1/categories")
+    assert {category["title"] for category in json.loads(restored.stdout)} == {"All", "Bees"}
     eventually(outside.open_problems, {("skep", "SitePaused")})
     run("cd ../prod", laptop, outside)
     assert "No changes" in laptop.install()
@@ -123,7 +123,7 @@ def with_own_values(text: str, laptop: Laptop) -> str:
 
 
 def run(command: str, laptop: Laptop, outside: Internet) -> None:
-    """Type the command, answer its question, and set the DNS record once the address is shown."""
+    """Type the command, and answer its question."""
     if command.startswith("cd "):
         laptop.folder_name = Path(command.split()[1]).name
         return
@@ -133,8 +133,6 @@ def run(command: str, laptop: Laptop, outside: Internet) -> None:
     else:
         done = laptop.call("sh", "-c", command, text=answers.get(command, ""))
     assert done.returncode == 0, done
-    if command == "skep stack ps proxy":
-        outside.point(DOMAIN, host_in(done.stdout, laptop.hosts).address)
 
 
 def categories(outside: Internet) -> set[str]:

@@ -2,7 +2,6 @@
 # db and uploads publish a port only so that the test can see when they are down.
 # The health checks have many retries, so that a busy test machine gets no container replaced.
 x-server: &server
-  networks: [default, proxy]
   healthcheck: {test: "wget -q -O /dev/null http://127.0.0.1:8080/", interval: 2s, retries: 15}
 
 services:
@@ -15,17 +14,12 @@ services:
     deploy:
       replicas: 3
       endpoint_mode: dnsrr
-      update_config: {order: start-first}
-      rollback_config: {order: start-first}
-      labels:
-        traefik.enable: "true"
-        traefik.http.routers.web.rule: Host(`${DOMAIN}`)
-        traefik.http.services.web.loadbalancer.server.port: "8080"
-    x-skep: {url: "https://${DOMAIN}/cgi-bin/orders", ca_file: ca.pem}
+    x-skep: {domain: "${DOMAIN}", port: 8080, ca_file: ca.pem}
 
-  uploads:
+  uploads:  # a router by hand takes one path of the same domain
     <<: *server
     image: example/shop:1
+    networks: [default, proxy]
     volumes: [uploads:/uploads]
     ports: [{target: 8080, published: 8080, mode: host}]
     deploy:
