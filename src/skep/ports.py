@@ -209,7 +209,9 @@ class Engine(Protocol):
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         """The service's previous spec, and a spec for each template of its tasks, keyed by `Service.template`."""
 
-    async def tasks(self, filters: Mapping[str, Sequence[str]]) -> Sequence[Task]: ...
+    async def tasks(self, filters: Mapping[str, Sequence[str]]) -> Sequence[Task]:
+        """The tasks that match. A `service` filter may name a service that has just been removed."""
+
     async def secret_ids(self) -> Mapping[str, str]:
         """The IDs of the Swarm's secrets, by name."""
 

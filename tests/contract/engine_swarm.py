@@ -222,6 +222,16 @@ async def a_service_runs_its_tasks_until_it_is_removed(bed: Bed) -> None:
     assert await bed.manager.services({"name": [service]}) == []
 
 
+async def a_removed_service_in_a_filter_hides_no_other_tasks(bed: Bed) -> None:
+    stays = name()
+    ids = [await bed.manager.create_service(service_spec(bed, service, 1)) for service in (stays, name())]
+    await until(lambda: states(bed, stays), ["running"], within_s=WITHIN_S)
+    await bed.manager.remove_service(ids[1])
+    assert ids[0] in {task.service_id for task in await bed.manager.tasks({"service": ids})}
+    assert ids[0] not in {task.service_id for task in await bed.manager.tasks({"service": ids[1:]})}
+    await bed.manager.remove_service(ids[0])
+
+
 async def tasks_report_their_reservations_and_image(bed: Bed) -> None:
     service = name()
     spec = service_spec(bed, service)
@@ -417,6 +427,7 @@ CHECKS: list[Check] = [
     of_two_who_write_the_swarms_labels_at_once_one_wins,
     a_worker_does_not_tell_the_swarms_labels,
     a_service_runs_its_tasks_until_it_is_removed,
+    a_removed_service_in_a_filter_hides_no_other_tasks,
     tasks_report_their_reservations_and_image,
     a_name_is_taken_once,
     a_spec_that_makes_no_sense_is_refused,

@@ -243,8 +243,21 @@ class ServiceCalls:
         return {decode.read_service(decode.ServiceAnswer("", spec)).template: spec for spec in specs}
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
-        answers = await self._http.read("list tasks", "tasks", list[decode.TaskAnswer], filters_query(filters))
+        try:
+            answers = await self._http.read("list tasks", "tasks", list[decode.TaskAnswer], filters_query(filters))
+        except NotFoundError:
+            # The engine refuses the whole list if one of its services is gone, as a job may be at any moment.
+            asked = filters.get("service", ())
+            remaining = await self._existing_services(asked) if asked else ()
+            if len(remaining) == len(asked):
+                raise
+            return await self.tasks({**filters, "service": remaining}) if remaining else []
         return [decode.read_task(answer) for answer in answers]
+
+    async def _existing_services(self, services: Sequence[str]) -> Sequence[str]:
+        """The IDs and names among `services` that still stand for a service."""
+        existing = {key for service in await self.services() for key in (service.id, service.name)}
+        return [service for service in services if service in existing]
 
 
 def placed(spec: JsonObject) -> JsonObject:
