@@ -12,7 +12,7 @@ from skep.model.logs import LogOptions
 from skep.planner.urls.advice import certificate_error
 from skep.planner.urls.proxies import Proxy, is_proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
-from skep.ports import Clock
+from skep.ports import Clock, StreamsLogs, can
 from skep.system.logs import log
 
 READ_S = 3.0
@@ -89,6 +89,8 @@ class Proxies:
         try:
             async with asyncio.timeout(READ_S):
                 manager = await self._clusters.manager(cluster)
+                if not can(manager, StreamsLogs):
+                    return []
                 async with aclosing(manager.logs(proxy.task_id, LogOptions(LOG_LINES), task=True)) as batches:
                     async for batch in batches:
                         lines += (line.text for line in batch)
