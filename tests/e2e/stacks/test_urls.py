@@ -109,7 +109,4 @@ def test_a_domain_is_probed_through_the_proxy_and_its_error_quoted(skep: Proxied
             for one in url["domains"]
         ]
 
-    try:
-        eventually(domains, [("answering", [True], "unknown", False), ("failing", [False], "unknown", True)])
-    finally:
-        print(skep.run("status"), skep.run("logs", "shop_proxy"))
+    eventually(domains, [("answering", [True], "unknown", False), ("failing", [False], "unknown", True)])
