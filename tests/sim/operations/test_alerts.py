@@ -120,8 +120,9 @@ def test_a_receiver_that_is_down_for_ten_minutes_misses_nothing_and_delays_nobod
             site.senders.down.clear()
             await asyncio.sleep(120)
             assert await core.status.problems() == ()
+            await asyncio.sleep(120)
         assert site.titles() == [ODD_ALERT, ODD_RESOLVED]
-        assert site.titles("other") == [ODD_ALERT, "Needs you: receiver ops", "Resolved: receiver ops"]
+        assert site.titles("other") == [ODD_ALERT, "Needs you: receiver ops", ODD_RESOLVED, "Resolved: receiver ops"]
         attempts = [one for one in site.senders.attempts if one.receiver == "ops"][:-1]
         assert len({one.message for one in attempts}) == 1
         assert [round(b.at_s - a.at_s) for a, b in pairwise(attempts)][:7] == [2, 4, 8, 16, 32, 60, 60]
