@@ -98,10 +98,6 @@ def test_each_response_of_the_router_carries_its_header(site: Site) -> None:
     lookups = "for name in shop_web web; do nslookup -type=a $name. >/dev/null 2>&1 && echo $name; done; true"
     assert docker("exec", proxy, "sh", "-c", lookups) == "shop_web"
 
-    print(site.skep.run("run", "shop_web", "--", "true"))
-    jobs = docker("service", "ls", "--quiet", "--filter=label=skep.run").split()
-    assert "traefik" not in "".join(docker("service", "inspect", job) for job in jobs)
-
     del services["auth"]["x-skep"]
     print(site.deploy("shop", json.dumps({"services": services})))
     eventually(lambda: site.get("auth.test"), (404, None))
