@@ -146,11 +146,12 @@ services:
   db:
     <<: *base
     entrypoint: [sh, -c, 'hostname >/data/index.html; exec httpd -f -p 8080 -h /data']
+    ports: [{target: 8080, published: 8080, mode: host}]
     volumes: ["data:/data"]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role==worker]}}
   app:
     <<: *base
-    entrypoint: [sh, -c, 'sleep 3; touch /up; while wget -qT 2 -O /dev/null http://db:8080/; do sleep 3; done; exit 1']
+    entrypoint: [sh, -c, 'sleep 3; touch /up; while wget -q -O /dev/null http://HOST:8080/; do sleep 3; done; exit 1']
     healthcheck: {test: "test -e /up", interval: 1s, retries: 30}
     deploy: {endpoint_mode: dnsrr, restart_policy: {delay: 1s}}
 volumes:
@@ -165,7 +166,7 @@ def test_a_database_stops_last_and_its_crashing_client_alarms_nobody(
 ) -> None:
     fleet, skep = form(ssh_hosts, ssh_skep, 1, 1), ssh_skep
     manager, worker = fleet.hosts
-    (tmp_path / "compose.yaml").write_text(CRASHING)
+    (tmp_path / "compose.yaml").write_text(CRASHING.replace("HOST", worker.address))
     skep.run("drain", manager.name)
     skep.run("stack", "deploy", "-c", str(tmp_path / "compose.yaml"), "shop", "--wait")
     skep.run("activate", manager.name)
