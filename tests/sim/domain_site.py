@@ -12,7 +12,7 @@ from tests.sim.controller import Simulation
 
 DOMAIN = "shop.test"
 
-PROXY_FILE = {
+PROXY_FILE: dict[str, Any] = {
     "services": {"traefik": {"image": "web:1", "networks": ["proxy"], "ports": ["443:443"]}},
     "networks": {"proxy": {"name": "proxy"}},
 }
@@ -51,6 +51,8 @@ class DomainSite:
         return {_version(task) for task in self._running("shop_web")}
 
     def _status(self) -> int:
+        if "deaf" in map(_version, self._running("proxy_traefik")):
+            return 503
         return 200 if self.versions() - {"deaf"} else 502
 
     async def crash_containers(self) -> None:

@@ -107,6 +107,10 @@ class Urls:
         service = self._services.get(key.name)
         return service.probed_s if service else -math.inf
 
+    def keys_on(self, cluster: str) -> list[Key]:
+        """The cluster's workloads that have a domain or a URL."""
+        return [service.spec.key for name, service in sorted(self._services.items()) if self._cluster(name) == cluster]
+
     def hurry(self, key: Key) -> None:
         """Start the workload's next probe without the usual pause."""
         self._tasks.wake(key.name)

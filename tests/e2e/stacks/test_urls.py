@@ -1,4 +1,4 @@
-"""A service's URL behind a real Traefik, which reads the labels at its default pace."""
+"""A service's URL and its domain behind a real Traefik."""
 
 import json
 from collections.abc import Iterator
@@ -110,3 +110,37 @@ def test_a_domain_is_probed_through_the_proxy_and_its_error_quoted(skep: Proxied
         ]
 
     eventually(domains, [("answering", [True], "unknown", False), ("failing", [False], "unknown", True)])
+
+
+LISTEN = "mkdir -p /www; echo ok >/www/index.html; httpd -p 8080 -h /www"
+HEALTH_CHECK = {"test": "wget -q -O /dev/null http://127.0.0.1:8080/", "interval": "1s", "retries": 3}
+
+
+@pytest.mark.timeout(900)
+def test_bad_releases_of_a_domain_are_taken_back(skep: ProxiedSkep, tmp_path: Path) -> None:
+    proxy = {**traefik(skep, tmp_path), "networks": ["proxy"]}
+    proxy["command"] = f"{proxy['command']} --providers.swarm.refreshSeconds=1"
+    file = tmp_path / "stack.yml"
+
+    def deploy(stack: str, contents: dict[str, object]) -> tuple[int, str]:
+        file.write_text(json.dumps(contents))
+        flags = "--resolve-image=never", "--rollback-on-failure", "--wait"
+        result = skep.call("stack", "deploy", "-c", str(file), *flags, stack)
+        print(result.stderr)
+        return result.returncode, result.stderr
+
+    def release(script: str, **keys: object) -> tuple[int, str]:
+        settings = {"domain": "shop.test", "port": 8080, "connect_to": "127.0.0.1", "ca_file": "ca.pem"}
+        web = {"image": "traefik:3", "entrypoint": ["sh", "-c", script], "stop_grace_period": "1s", "x-skep": settings}
+        return deploy("shop", {"services": {"web": {**web, "deploy": {"endpoint_mode": "dnsrr"}, **keys}}})
+
+    assert deploy("proxy", {"services": {"traefik": proxy}, "networks": {"proxy": {"name": "proxy"}}})[0] == 0
+    assert release(f"{LISTEN} -f")[0] == 0
+    for (code, output), cause in (
+        (release(f"{LISTEN}; sleep 8; exit 3"), "a new container has crashed"),
+        (release("sleep 3600"), "shop.test has not answered for 1m since the rollout: HTTP 502"),
+        (release("sleep 3600", healthcheck=HEALTH_CHECK), "unhealthy"),
+    ):
+        assert (code, cause in output, "After the rollback, shop.test answers" in output) == (1, True, True)
+    results = [revision["result"] for revision in skep.read("stack", "history", "shop")]
+    assert results == ["succeeded", *["failed", "succeeded"] * 3]

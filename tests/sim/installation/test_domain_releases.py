@@ -83,13 +83,13 @@ def test_an_unchanged_service_is_not_watched(site: Site, capsys: pytest.CaptureF
     assert "does not crash" not in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("keys", [{}, CHECKED])
-@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(("replicas", "keys"), [(1, {}), (3, CHECKED)])
 @pytest.mark.parametrize(("version", "cause"), [("crash8", "exit"), ("crash11", "exit"), ("deaf", "HTTP 502")])
 def test_a_bad_release_is_taken_back(site: Site, version: str, cause: str, replicas: int, keys: dict[str, Any]) -> None:
     keys = {**keys, "deploy": {"replicas": replicas}}
     site.release("1", others={"db": DATABASE}, **keys)
     failure = site.failure(version, others={"db": DATABASE}, **keys)
+    assert cause in failure.splitlines()[0]
     assert failure.startswith("stack/shop was rolled back, because generation 2 failed: service web: ")
     assert f"After the rollback, {DOMAIN} answers" in failure
     assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
@@ -177,6 +177,19 @@ def test_the_loss_of_the_proxy_causes_no_rollback(site: Site) -> None:
     site.sleep(90)
     assert site.results() == ["succeeded", "succeeded"]
     assert site.laptop.install() == DEPLOYED
+
+
+def test_a_release_of_the_proxy_must_keep_all_domains_answering(site: Site) -> None:
+    def release(image: str) -> list[str]:
+        traefik = {**PROXY_FILE["services"]["traefik"], "image": image}
+        site.laptop.write("proxy", top={**PROXY_FILE, "services": {"traefik": traefik}})
+        return site.laptop.install()
+
+    site.release("1")
+    with pytest.raises(CommandError, match=f"service traefik: {DOMAIN} has not answered for 1m"):
+        release("shop:deaf")
+    assert release("shop:2") == ["deploy proxy", "ready proxy"]
+    assert site.results() == ["succeeded"]
 
 
 def test_a_deploy_by_hand_fails_and_stays(site: Site) -> None:

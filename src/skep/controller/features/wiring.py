@@ -141,7 +141,7 @@ def _connect_deploy_gates(features: Features) -> None:
 def _connect_trials(features: Features) -> None:
     """Let a deploy end only once its domains answer."""
     urls = features.urls.urls
-    features.objects.trials.domains = DomainAccess(urls.view, urls.probed_s, urls.hurry)
+    features.objects.trials.domains = DomainAccess(urls.view, urls.probed_s, urls.hurry, urls.keys_on)
 
 
 def _connect_status(features: Features) -> None:

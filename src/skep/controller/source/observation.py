@@ -54,20 +54,18 @@ class StackObserver:
             return StackState(document.uid, failure="; ".join((*holds, *view.doing)))
         delivery = self.deliveries.view(document)
         state = _with_rollout(_from_history(document, delivery), document, view)
+        services = sorted(row.id for row in view.members if row.wanted and row.life != ServiceState.ORPHANED)
+        state = replace(state, remark="; ".join(filter(None, (state.remark, self._unseen_domains(services)))))
         if state.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
-            return await self._with_urls(state, view)
+            urls = await self.urls.probe(services)
+            return replace(state, silent_urls=", ".join(filter(None, map(_silence, urls))))
         return state
 
-    async def _with_urls(self, state: StackState, view: KeyView) -> StackState:
-        """Probe the stack's URLs, and add those that have yet to answer. The deploy itself has judged the domains."""
-        urls = await self.urls.probe(
-            {row.id for row in view.members if row.wanted and row.life != ServiceState.ORPHANED}
-        )
-        domains = (domain for url in urls for domain in url.domains)
-        unseen = ", ".join(domain.name for domain in domains if domain.is_routed and not domain.is_served)
-        remarks = (state.remark, unseen and f"not seen to answer at its deploy: {unseen}")
-        silent_urls = ", ".join(filter(None, map(_silence, urls)))
-        return replace(state, silent_urls=silent_urls, remark="; ".join(filter(None, remarks)))
+    def _unseen_domains(self, services: Collection[str]) -> str:
+        """Name the domains that have never answered. The deploy has judged the others."""
+        urls = filter(None, (self.urls.view(Key(Kind.WORKLOAD, service)) for service in services))
+        names = [domain.name for url in urls for domain in url.domains if domain.is_routed and not domain.has_answered]
+        return f"not yet seen to answer: {', '.join(names)}" if names else ""
 
 
 def _silence(url: UrlView) -> str:

@@ -257,7 +257,7 @@ class StackReconciler:
             if service.name in facts.trial.statuses and view and view.observed_age_s >= POLL_S:
                 self._workloads.changed(workload_key(key.name, service.name))
             if service.name in facts.trial.statuses and view and view.converged:
-                self._trials.domains.hurry(workload_key(key.name, service.name))
+                self._trials.hurry(key, service.name)
 
     # --- Observing
 
@@ -379,7 +379,8 @@ class StackReconciler:
         )
         if not self._trials.applies(document):
             return facts
-        return self._trials.judged(document, facts, release_of(document, cluster, await self._images(document)))
+        release = release_of(document, cluster, await self._images(document))
+        return await self._trials.judged(document, cluster, facts, release)
 
     async def _images(self, document: SpecDocument) -> tuple[ServiceImage, ...]:
         """The images that the declared services are pinned to now."""

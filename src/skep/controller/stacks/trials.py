@@ -4,7 +4,7 @@
 """
 
 import math
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
@@ -12,14 +12,14 @@ from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of, successful
 from skep.controller.repository.stack_workloads import wanted_workloads, workload_key
-from skep.model.spec import Key
-from skep.model.stack import StackContents
+from skep.model.spec import Key, Kind
 from skep.model.state import Deploy, Exit, ServiceImage
 from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.members import is_current
 from skep.planner.releases.changes import Change, Release, rollback_obstacle
 from skep.planner.releases.trials import Candidate, TrialFacts, TrialTimes, advanced, is_guarded, judge_trial
 from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts
+from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
@@ -29,20 +29,26 @@ class DomainAccess:
     """The probes of services' domains, by the keys of their workloads. The defaults know of none.
 
     view: the last results. probed_s: the monotonic start of those probes. hurry: starts the next ones without a pause.
+    keys_on: the probed workloads of a cluster.
     """
 
     view: Callable[[Key], UrlView | None] = lambda key: None
     probed_s: Callable[[Key], float] = lambda key: -math.inf
     hurry: Callable[[Key], None] = lambda key: None
+    keys_on: Callable[[str], Sequence[Key]] = lambda cluster: ()
 
 
 @dataclass(slots=True)
 class _Memory:
-    """The times of a generation's trial. Crashes count for containers that start after the wall time `calm_s`."""
+    """The times of a generation's trial. Crashes count for containers that start after the wall time `calm_s`.
+
+    behind: the workloads of other stacks whose domains test the stack's changed proxy.
+    """
 
     generation: int
     times: TrialTimes = field(default_factory=TrialTimes)
     calm_s: float = 0.0
+    behind: Sequence[Key] = ()
 
 
 def release_of(document: SpecDocument, cluster: str, images: Collection[ServiceImage]) -> Release:
@@ -58,7 +64,7 @@ def release_of(document: SpecDocument, cluster: str, images: Collection[ServiceI
 
 
 class Trials:
-    """Follows the trial of each stack that has domains, for as long as its deploy has not succeeded."""
+    """Follows the trial of each stack that has domains or a proxy, for as long as its deploy has not succeeded."""
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, clock: Clock) -> None:
         self._catalog = catalog
@@ -66,6 +72,11 @@ class Trials:
         self._clock = clock
         self._memories: dict[Key, _Memory] = {}
         self.domains = DomainAccess()
+
+    def applies(self, document: SpecDocument) -> bool:
+        """Whether the stack's newest deploy has a trial that has not been passed."""
+        is_over = document.removed or current_deploy(document).succeeded
+        return not is_over and bool(_with_domains(document) or _proxies(document))
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Implements `reconciler.Gate`: store the domains that answer before the deploy changes anything.
@@ -77,33 +88,34 @@ class Trials:
         deploy = current_deploy(document)
         earlier = (document.history[1].deploy if len(document.history) > 1 else None) or Deploy()
         guarded = {*deploy.guarded, *(() if earlier.succeeded else earlier.guarded)}
-        for workload in await self._observations.owned_by(document.key):
-            url = self.domains.view(workload.key)
-            guarded.update(domain.name for domain in (url.domains if url else ()) if is_guarded(domain))
+        own = [workload.key for workload in await self._observations.owned_by(document.key)]
+        for key in self.domains.keys_on(cluster) if _proxies(document) else own:
+            guarded.update(domain.name for domain in self._domains_of(key) if is_guarded(domain))
         if guarded != {*deploy.guarded}:
             deploy = replace(deploy, guarded=tuple(sorted(guarded)))
             await self._catalog.set_deploy(document, deploy, self._observations.records().term)
         return OPEN
 
-    def applies(self, document: SpecDocument) -> bool:
-        """Whether the stack's newest deploy has a trial that has not been passed."""
-        is_over = document.removed or current_deploy(document).succeeded
-        return not is_over and bool(_with_domains(stack_of(document.spec).contents))
-
-    def judged(self, document: SpecDocument, facts: StackFacts, release: Release) -> StackFacts:
+    async def judged(self, document: SpecDocument, cluster: str, facts: StackFacts, release: Release) -> StackFacts:
         """Add the state of the trial to the facts, and the reason why a failure would not be rolled back."""
         deploy = current_deploy(document)
-        memory = self._memories.get(document.key)
-        if memory is None or memory.generation != document.generation:
-            memory = _Memory(document.generation)
-            self._memories[document.key] = memory
         changes = release.changes()
-        domains = _with_domains(stack_of(document.spec).contents)
+        domains = _with_domains(document)
+        proxies = _proxies(document) & changes.keys()
+        behind = await self._behind_proxy(document, cluster) if proxies else []
+        memory = self._memory(document)
+        memory.behind = behind
         running = [service for service in facts.services if service.declared and not service.stop]
         settled = {service.name for service in running if _has_converged(service, facts)}
         if {service.name for service in running if service.name in changes} - domains.keys() - settled:
             memory.calm_s = self._clock.wall_s()  # many programs exit until their database is up
-        candidates = self._candidates(document, running if changes else [], changes, settled, memory.calm_s)
+        candidates = []
+        for service in running if changes else ():
+            is_reached = service.generation == facts.generation and service.view and service.view.desired
+            if is_reached and (service.name in domains or service.name in proxies):
+                change = changes.get(service.name, Change.NONE) if service.name in domains else Change.NONE
+                candidate = self._candidate(document, service, change, domains.get(service.name, ()))
+                candidates.append(self._as_proxy(candidate, behind, deploy) if service.name in proxies else candidate)
         now_s = self._clock.monotonic_s()
         found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), len(settled) == len(running), now_s)
         memory.times = advanced(memory.times, found)
@@ -112,41 +124,66 @@ class Trials:
             return replace(facts, cannot_undo=rollback_obstacle(release))
         return facts
 
+    def hurry(self, stack: Key, service: str) -> None:
+        """Have the domains that a service on trial waits for probed without the usual pause."""
+        memory = self._memories.get(stack)
+        for key in (workload_key(stack.name, service), *(memory.behind if memory else ())):
+            self.domains.hurry(key)
+
     def forget(self, key: Key) -> None:
         self._memories.pop(key, None)
 
-    def _candidates(
-        self,
-        document: SpecDocument,
-        services: Collection[ServiceFacts],
-        changes: Mapping[str, Change],
-        settled: Collection[str],
-        calm_s: float,
-    ) -> Iterator[Candidate]:
-        """The services with domains that the deploy has reached, and that have replicas."""
-        names = _with_domains(stack_of(document.spec).contents)
-        for service in services:
-            view = service.view
-            if service.name not in names or service.generation != document.generation or not (view and view.desired):
+    def _memory(self, document: SpecDocument) -> _Memory:
+        memory = self._memories.get(document.key)
+        if memory is None or memory.generation != document.generation:
+            memory = _Memory(document.generation)
+            self._memories[document.key] = memory
+        return memory
+
+    def _domains_of(self, key: Key) -> tuple[DomainView, ...]:
+        """The last results of a workload. A paused site has none."""
+        url = self.domains.view(key)
+        return url.domains if url and url.state is not UrlState.PAUSED else ()
+
+    def _candidate(
+        self, document: SpecDocument, service: ServiceFacts, change: Change, names: Sequence[str]
+    ) -> Candidate:
+        """The facts of a service that the deploy has reached. `names` are its domains."""
+        assert service.view
+        key = workload_key(document.key.name, service.name)
+        known = {domain.name: domain for domain in self._domains_of(key)}
+        counts_crashes = Change.CONTAINERS in change and service.created_in != document.generation
+        since_s = max(self._memory(document).calm_s, service.written_s)
+        crash = self._last_crash(key, since_s) if counts_crashes else None
+        return Candidate(
+            service.name,
+            change,
+            tuple(known[name] for name in names if name in known),
+            is_up=service.view.converged,
+            seen_s=self._clock.monotonic_s() - service.view.observed_age_s,
+            crash=crash.error if crash else "",
+            probed_s=self.domains.probed_s(key) if names else math.inf,
+        )
+
+    async def _behind_proxy(self, document: SpecDocument, cluster: str) -> list[Key]:
+        """The workloads with domains in other stacks. One that is stopped or in a release answers for itself."""
+        found = []
+        for key in self.domains.keys_on(cluster):
+            workload = await self._catalog.get(key)
+            if workload is None or workload.owner is None or workload.stopped:
                 continue
-            key = workload_key(document.key.name, service.name)
-            url = self.domains.view(key)
-            is_paused = url is not None and url.state is UrlState.PAUSED
-            known = {domain.name: domain for domain in (url.domains if url else ())}
-            change = changes.get(service.name, Change.NONE)
-            counts_crashes = Change.CONTAINERS in change and service.created_in != document.generation
-            crash = self._last_crash(key, max(calm_s, service.written_s)) if counts_crashes else None
-            yield Candidate(
-                service.name,
-                change,
-                ()
-                if is_paused
-                else tuple(known.get(name, DomainView(name, is_new=True)) for name in names[service.name]),
-                is_up=service.name in settled,
-                seen_s=self._clock.monotonic_s() - view.observed_age_s,
-                crash=crash.error if crash else "",
-                probed_s=self.domains.probed_s(key),
-            )
+            stack = await self._catalog.get(Key(Kind.STACK, workload.owner.stack))
+            if stack and stack.key != document.key and current_deploy(stack).succeeded:
+                found.append(key)
+        return found
+
+    def _as_proxy(self, candidate: Candidate, behind: Sequence[Key], deploy: Deploy) -> Candidate:
+        """Add the guarded domains of other stacks to a changed proxy."""
+        for key in behind:
+            if own := [one for one in self._domains_of(key) if one.is_routed and one.name in deploy.guarded]:
+                probed_s = min(candidate.probed_s, self.domains.probed_s(key))
+                candidate = replace(candidate, domains=(*candidate.domains, *own), probed_s=probed_s)
+        return candidate
 
     def _last_crash(self, key: Key, since_s: float) -> Exit | None:
         """The last crash of a container that has the workload's newest spec, and was started after `since_s`."""
@@ -157,8 +194,13 @@ class Trials:
         return max(crashes, key=lambda exit: exit.at_s, default=None)
 
 
-def _with_domains(contents: StackContents) -> dict[str, tuple[str, ...]]:
-    return {service.name: service.options.domains for service in contents.services if service.options.domains}
+def _with_domains(document: SpecDocument) -> dict[str, tuple[str, ...]]:
+    services = stack_of(document.spec).contents.services
+    return {service.name: service.options.domains for service in services if service.options.domains}
+
+
+def _proxies(document: SpecDocument) -> set[str]:
+    return {service.name for service in stack_of(document.spec).contents.services if is_proxy_spec(service.body)}
 
 
 def _has_converged(service: ServiceFacts, facts: StackFacts) -> bool:

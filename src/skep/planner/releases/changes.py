@@ -75,6 +75,8 @@ def rollback_obstacle(release: Release) -> str:
     if not release.before:
         return NO_SUCCESS
     changed = {name: release.versions(name) for name in release.changes()}
+    if not changed:
+        return "the deploy has changed no service"
     for name, versions in changed.items():
         if any(with_restart(spec).restart.is_one_shot or spec.schedule for spec in versions):
             return f"the job {name} may have changed data"

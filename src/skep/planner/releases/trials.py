@@ -1,7 +1,9 @@
 """Judges a release by its domains.
 
 The *trial* is the last part of a deploy: each changed service with a domain must stay up, and the stack's domains
-must answer through a proxy. A domain is *guarded* if it answered before the release. Only such a domain, or a crash,
+must answer through a proxy. A changed proxy must serve those of the other stacks.
+
+A domain is *guarded* if it answered before the release. Only such a domain, or a crash,
 can cause a rollback. The probe through DNS plays no part.
 """
 

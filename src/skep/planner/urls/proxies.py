@@ -7,7 +7,7 @@ A proxy is its running task on one node. It serves the services with which it sh
 from dataclasses import dataclass
 
 from skep.model.engine import Service, is_job
-from skep.model.json import list_at, number_at, object_at
+from skep.model.json import JsonObject, list_at, number_at, object_at
 from skep.model.nodes import address_of, serves
 from skep.planner.volumes.sites import SwarmData
 
@@ -31,7 +31,12 @@ class Proxy:
 
 def is_proxy(service: Service) -> bool:
     """Whether the service publishes the port of HTTPS, in host mode or in the routing mesh."""
-    return not is_job(service.spec) and bool(_publish_modes(service))
+    return is_proxy_spec(service.spec)
+
+
+def is_proxy_spec(spec: JsonObject) -> bool:
+    """Like `is_proxy`, for a service that may not exist yet."""
+    return not is_job(spec) and bool(_publish_modes(spec))
 
 
 def proxy_services(swarm: SwarmData, routed: str = "") -> list[Service]:
@@ -48,7 +53,7 @@ def proxies_of(swarm: SwarmData, routed: str = "") -> tuple[Proxy, ...]:
     """
     found: dict[str, Proxy] = {}
     for service in proxy_services(swarm, routed):
-        is_in_mesh = "host" not in _publish_modes(service)
+        is_in_mesh = "host" not in _publish_modes(service.spec)
         for task in swarm.tasks_of(service):
             node = swarm.node(task.node_id)
             if task.runs and node and serves(node):
@@ -56,9 +61,9 @@ def proxies_of(swarm: SwarmData, routed: str = "") -> tuple[Proxy, ...]:
     return tuple(sorted(found.values(), key=lambda proxy: (proxy.node, proxy.node_id)))
 
 
-def _publish_modes(service: Service) -> set[str]:
+def _publish_modes(spec: JsonObject) -> set[str]:
     """The modes in which the service publishes the port of HTTPS."""
-    ports = map(object_at, list_at(service.spec, "EndpointSpec", "Ports"))
+    ports = map(object_at, list_at(spec, "EndpointSpec", "Ports"))
     return {
         str(port.get("PublishMode") or "ingress")
         for port in ports

@@ -1,0 +1,60 @@
+"""The releases that an install rolls back by itself."""
+
+import json
+from typing import Any
+
+import pytest
+
+from skep.planner.releases.changes import Change, Release, Services, rollback_obstacle
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
+from skep.specs.stack_service import workload_of
+
+WEB = {"image": "web:1", "x-skep": {"domain": "shop.test", "port": 80}}
+NEW = {**WEB, "image": "web:2"}
+DB = {"image": "db:1", "volumes": ["data:/data"]}
+JOB = {"image": "web:1", "deploy": {"mode": "replicated-job"}}
+
+
+def revision(**services: dict[str, Any]) -> Services:
+    files = {"/s.yml": json.dumps({"services": services, "volumes": {"data": {}}}).encode(), "/.env": b""}
+    contents = read_stack(["/s.yml"], "shop", Host(files.__getitem__, {}, "/")).contents
+    return {service.name: workload_of(service, "shop", "") for service in contents.services}
+
+
+@pytest.mark.parametrize(
+    ("services", "obstacle"),
+    [
+        ({"web": NEW}, ""),
+        ({"web": {**NEW, "volumes": ["/etc/site:/site:ro"], "tmpfs": "/tmp"}}, ""),
+        ({"admin": {**WEB, "x-skep": {"domain": "admin.test", "port": 80}}}, ""),
+        ({}, "the deploy has changed no service"),
+        ({"web": {**NEW, "volumes": ["/srv:/srv"]}}, "web has changed, and has a volume"),
+        ({"web": {**NEW, "volumes": ["/cache"]}}, "web has changed, and has a volume"),
+        ({"web": NEW, "db": {"image": "db:2"}}, "db has changed, and has a volume"),
+        ({"web": NEW, "worker": {"image": "web:2"}}, "worker has changed, and has no domain"),
+        ({"web": NEW, "migrate": {**JOB, "image": "web:2"}}, "the job migrate may have changed data"),
+    ],
+)
+def test_only_a_release_that_holds_no_data_is_rolled_back(services: dict[str, Any], obstacle: str) -> None:
+    before = {"web": WEB, "db": DB, "migrate": JOB}
+    assert rollback_obstacle(Release(revision(**before), [revision(**(before | services))])) == obstacle
+
+
+def test_a_failed_deploy_in_between_counts() -> None:
+    since = [revision(web=NEW, db=DB), revision(web=NEW, db={**DB, "image": "db:2"})]
+    assert rollback_obstacle(Release(revision(web=WEB, db=DB), since)) == "db has changed, and has a volume"
+
+
+def test_a_moved_tag_counts_and_a_service_that_left_the_file_does_not() -> None:
+    release = Release(revision(web=WEB, db=DB), [revision(web=WEB)], renewed={"web"})
+    assert (release.changes(), rollback_obstacle(release)) == ({"web": Change.CONTAINERS}, "")
+
+
+def test_a_first_deploy_stays() -> None:
+    assert rollback_obstacle(Release({}, [revision(web=WEB)])) == "no earlier deploy has succeeded"
+
+
+def test_a_new_count_is_not_watched() -> None:
+    release = Release(revision(web=WEB), [revision(web={**WEB, "deploy": {"replicas": 2}})])
+    assert release.changes() == {"web": Change.OTHER}
