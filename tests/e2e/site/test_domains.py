@@ -176,7 +176,7 @@ def leader_with_a_replica(site: Site) -> SshHost:
 
 def dns_states(site: Site) -> set[str]:
     views = json.loads(site.laptop.skep("status", "-o", "json"))
-    return {domain["throughDns"] for view in views if view["url"] for domain in view["url"]["domains"]}
+    return {domain["throughDns"] for view in views["workloads"] if view["url"] for domain in view["url"]["domains"]}
 
 
 def alerts_about(site: Site, domain: str) -> list[str]:
