@@ -112,6 +112,7 @@ def with_own_values(text: str, laptop: Laptop) -> str:
         "192.0.2": laptop.network.subnet,
         "https://s3.example.org": S3_URL,
         "example.org": "example.test",
+        "YOUR_EMAIL": "ops@example.test",
         "KEY_ID": S3_USER,
         "SECRET_KEY": S3_KEY,
         "FIRST_PASSWORD": f"{SECRET_PREFIX}database",
