@@ -47,8 +47,14 @@ def test_a_failed_deploy_in_between_counts() -> None:
 
 
 def test_a_moved_tag_counts_and_a_service_that_left_the_file_does_not() -> None:
-    release = Release(revision(web=WEB, db=DB), [revision(web=WEB)], renewed={"web"})
+    release = Release(revision(web=WEB, worker={"image": "web:1"}), [revision(web=WEB)], renewed={"web"})
     assert (release.changes(), rollback_obstacle(release)) == ({"web": Change.CONTAINERS}, "")
+
+
+@pytest.mark.parametrize("old", [DB, JOB])
+def test_a_rollback_brings_back_no_database_or_job_unasked(old: dict[str, Any]) -> None:
+    release = Release(revision(web=WEB, old=old), [revision(web=NEW)])
+    assert rollback_obstacle(release) == "old has left the file, and could change data if it ran again"
 
 
 def test_a_first_deploy_stays() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -199,3 +200,56 @@ def test_a_deploy_by_hand_fails_and_stays(site: Site) -> None:
     with pytest.raises(CommandError, match=r"has not answered for 1m since the rollout: HTTP 502 \[DeployFailed\]"):
         wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
     assert (site.versions(), site.results()) == ({"deaf"}, ["succeeded", "failed"])
+
+
+def interrupted(site: Site, version: str, **keys: Any) -> None:
+    """Start a release, and return while its trial is under way."""
+    site.laptop.faults["/v1/status?fresh=true"] = KilledError()
+    with pytest.raises(KilledError):
+        site.release(version, **keys)
+    site.sleep(10)
+
+
+def test_a_stop_does_not_turn_a_bad_release_into_a_success(site: Site) -> None:
+    site.release("1")
+    interrupted(site, "deaf")
+    site.sleep(20)
+    site.laptop.post("/v1/stacks/shop/stop", {})
+    site.sleep(300)
+    assert site.results()[1] != "succeeded"
+    site.laptop.post("/v1/stacks/shop/start", {})
+    site.sleep(200)
+    assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
+
+
+def test_a_release_that_goes_on_crashing_never_succeeds(site: Site) -> None:
+    site.release("1", others={"db": DATABASE})
+    site.failure("crash11", others={"db": {**DATABASE, "image": "web:2"}})
+    site.sleep(300)
+    site.laptop.restart_server()
+    site.sleep(300)
+    assert site.results() == ["succeeded", "failed"]
+
+
+def test_a_crash_while_the_database_is_down_causes_no_rollback(site: Site) -> None:
+    async def crash(service: str) -> None:
+        site.swarm.services.end(service, 1, 3)
+
+    site.release("1", others={"db": DATABASE})
+    interrupted(site, "2", others={"db": DATABASE})
+    site.laptop.run(crash("shop_db"))
+    site.laptop.get("/v1/status?fresh=true")
+    site.sleep(1)
+    site.laptop.run(crash("shop_web"))
+    site.sleep(120)
+    assert (site.versions(), site.results()) == ({"2"}, ["succeeded", "succeeded"])
+
+
+def test_a_deploy_that_only_prunes_must_keep_the_domain_answering(site: Site) -> None:
+    site.release("1", others={"api": {"image": "web:2"}})
+    site.sim.url_probes.sites[site.url] = lambda: 200 if site.swarm.services.find("shop_api") else 500
+    site.write("1")
+    [shop] = site.laptop.read()[1:]
+    site.laptop.post("/v1/apply", {"files": stacks.files_of([replace(shop, spec=replace(shop.spec, prune=True))])})
+    site.sleep(200)
+    assert site.results() == ["succeeded", "failed"]

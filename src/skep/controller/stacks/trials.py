@@ -18,7 +18,7 @@ from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.members import is_current
 from skep.planner.releases.changes import Change, Release, rollback_obstacle
 from skep.planner.releases.trials import Candidate, TrialFacts, TrialTimes, advanced, is_guarded, judge_trial
-from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts
+from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts, halt_of
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
@@ -107,19 +107,23 @@ class Trials:
         memory.behind = behind
         running = [service for service in facts.services if service.declared and not service.stop]
         settled = {service.name for service in running if _has_converged(service, facts)}
-        if {service.name for service in running if service.name in changes} - domains.keys() - settled:
+        backends = [service for service in running if service.name not in domains]
+        if any(_is_out(service) or service.name in changes.keys() - settled for service in backends):
             memory.calm_s = self._clock.wall_s()  # many programs exit until their database is up
         candidates = []
-        for service in running if changes else ():
+        for service in running:
             is_reached = service.generation == facts.generation and service.view and service.view.desired
             if is_reached and (service.name in domains or service.name in proxies):
                 change = changes.get(service.name, Change.NONE) if service.name in domains else Change.NONE
                 candidate = self._candidate(document, service, change, domains.get(service.name, ()))
                 candidates.append(self._as_proxy(candidate, behind, deploy) if service.name in proxies else candidate)
         now_s = self._clock.monotonic_s()
-        found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), len(settled) == len(running), now_s)
+        is_pruning = facts.prune and not all(service.declared for service in facts.services)
+        is_rolled_out = len(settled) == len(running) and not is_pruning
+        found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s)
         memory.times = advanced(memory.times, found)
-        facts = replace(facts, trial=judge_trial(found, memory.times))
+        services = _with_untried(facts.services, changes.keys() & domains.keys())
+        facts = replace(facts, services=services, trial=judge_trial(found, memory.times))
         if deploy.undoes_if_safe and not stack_of(document.spec).rollback_on_failure:
             return replace(facts, cannot_undo=rollback_obstacle(release))
         return facts
@@ -201,6 +205,17 @@ def _with_domains(document: SpecDocument) -> dict[str, tuple[str, ...]]:
 
 def _proxies(document: SpecDocument) -> set[str]:
     return {service.name for service in stack_of(document.spec).contents.services if is_proxy_spec(service.body)}
+
+
+def _with_untried(services: Sequence[ServiceFacts], watched: Collection[str]) -> tuple[ServiceFacts, ...]:
+    """Mark the `watched` services that are stopped. Their trial goes on after their start."""
+    return tuple(replace(one, is_untried=True) if one.stop and one.name in watched else one for one in services)
+
+
+def _is_out(service: ServiceFacts) -> bool:
+    """Whether the service is halted, or should run and has no ready replica."""
+    view = service.view
+    return view is not None and (bool(halt_of(view)) or not (view.ready or view.converged))
 
 
 def _has_converged(service: ServiceFacts, facts: StackFacts) -> bool:

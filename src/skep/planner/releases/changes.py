@@ -78,7 +78,7 @@ def rollback_obstacle(release: Release) -> str:
     if not changed:
         return "the deploy has changed no service"
     for name, versions in changed.items():
-        if any(with_restart(spec).restart.is_one_shot or spec.schedule for spec in versions):
+        if any(map(_is_job, versions)):
             return f"the job {name} may have changed data"
     for name, versions in changed.items():
         if any(map(_has_volume, versions)):
@@ -86,7 +86,19 @@ def rollback_obstacle(release: Release) -> str:
     for name, versions in changed.items():
         if not origin_of(versions[0]).options.domains:
             return f"{name} has changed, and has no domain"
+    return _removal_obstacle(release)
+
+
+def _removal_obstacle(release: Release) -> str:
+    """Name a service that a rollback must not bring back. Another stack may have its data by now."""
+    for name in sorted(release.before.keys() - release.since[0].keys()):
+        if _is_job(release.before[name]) or _has_volume(release.before[name]):
+            return f"{name} has left the file, and could change data if it ran again"
     return ""
+
+
+def _is_job(spec: WorkloadSpec) -> bool:
+    return with_restart(spec).restart.is_one_shot or bool(spec.schedule)
 
 
 def _has_volume(spec: WorkloadSpec) -> bool:

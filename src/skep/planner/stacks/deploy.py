@@ -70,7 +70,7 @@ class ServiceFacts:
     conflict: the reason why the stack cannot own a workload of this name, if any.
     unchanged: its workload already has the spec that this deploy gives it.
     stop: the stop of its workload, if any.
-    is_untried: it is stopped, and has never been up with its workload's spec.
+    is_untried: it is stopped, and has never been up with its workload's spec, or has yet to pass its trial.
     """
 
     name: str
