@@ -158,7 +158,8 @@ def test_a_url_replaces_the_check_of_its_own_domain(url: str, expected: list[tup
         (result(BAD, GOOD), "answering", "Only some requests fail"),
         (result(GOOD, SILENT, BAD), "failing", "Check that the container listens on x-skep.port"),
         (result(FOREIGN, FOREIGN), "failing", "The proxy has no router"),
-        (result(SILENT, UNTRUSTED), "failing", "skep found no error about this name in the log of proxy"),
+        (result(SILENT, UNTRUSTED), "failing", "DNS led skep to no proxy"),
+        (result(UNTRUSTED, UNTRUSTED), "failing", "skep found no error about this name in the log of proxy"),
         (result(SILENT), "failing", "No proxy runs"),
     ],
 )
@@ -170,6 +171,18 @@ def test_proxies_decide_the_state_and_visitors_the_problem(last: Result, state: 
 
 def test_dns_is_no_problem_before_it_has_worked() -> None:
     assert watched(*[result(FOREIGN, GOOD)] * 9).record == UrlRecord("new", answered=("shop.test",))
+
+
+def test_the_expiry_of_a_removed_domain_is_no_problem() -> None:
+    watch = Watch(UrlRecord(expiring_s=DAY_S, expiring="old.test"))
+    assert not after(watch, replace(probe(0), results=(result(SILENT, UNTRUSTED),))).record.expiring_s
+
+
+def test_one_lost_request_does_not_add_a_domain_to_the_problem_of_another() -> None:
+    dead = Result(Target("www.test", CHECK), SILENT)
+    probes = [replace(probe(at_s), results=(result(GOOD, GOOD), dead)) for at_s in (0, 120)]
+    probes += [replace(probe(at_s), results=(result(BAD, BAD), dead)) for at_s in (150, 165)]
+    assert (record(*probes[:3]).down, record(*probes).down) == (("www.test",), ("shop.test", "www.test"))
 
 
 def test_unknown_proxies_prove_no_failure() -> None:

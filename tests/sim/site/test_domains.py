@@ -200,3 +200,46 @@ def test_a_quiet_site_gets_one_request_for_each_way_in_30_s() -> None:
         assert site.probes.requests - before <= 21 * (1 + 4)
 
     served(body)
+
+
+def test_a_lost_quorum_blames_no_proxy() -> None:
+    async def body(site: Site) -> None:
+        site.probes.dns.update({"blog.test": A, "shop.test": A})
+        site.probes.is_up = lambda address: address == A
+        site.site.switch(B, on=False)
+        site.site.switch(C, on=False)
+        await site.clock.sleep(600)
+        assert "ProxyFailing" not in {problem.reason for problem in await site.needs_you()}
+
+    served(body)
+
+
+def test_a_second_dead_domain_of_a_service_is_news() -> None:
+    async def body(site: Site) -> None:
+        site.probes.sites["https://www.wiki.test/"] = lambda: 200
+        await site.publish("wiki", "{domain: [wiki.test, www.wiki.test], port: 80}", A)
+        site.probes.sites["https://www.wiki.test/"] = lambda: 500
+        await site.clock.sleep(900)
+        site.probes.dns["wiki.test"] = D
+        await site.clock.sleep(200)
+        assert [alert.domains for message in site.messages() for alert in message.problems] == [
+            ("www.wiki.test",),
+            ("wiki.test", "www.wiki.test"),
+        ]
+
+    served(body)
+
+
+def test_a_proxy_in_the_routing_mesh_is_probed_also_when_skep_does_not_manage_it() -> None:
+    async def body(site: Site) -> None:
+        await site.deploy("proxy", PROXY.replace("mode: host", "mode: ingress"))
+        await site.core.commands.free(Key.parse("stack/proxy"), ANN)
+        await site.clock.sleep(300)
+        assert [(proxy.node, proxy.answers) for proxy in (await site.domain()).proxies] == [
+            (A, True),
+            (B, True),
+            (C, True),
+        ]
+        assert site.messages() == []
+
+    served(body)

@@ -126,6 +126,9 @@ def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> Tra
     problem = findings.problems.get(alert.id)
     now_s = findings.now_s
     if problem and problem.attention is Attention.NEEDS_YOU:
+        if alert.domains and not set(problem.domains) <= set(alert.domains):
+            watched = replace(watched, told="")  # another dead domain is news
+            alert = _alert(problem)
         alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
         return replace(
             watched, alert=alert, has_lasted=watched.has_lasted or _has_passed(wait_s, watched.seen_s, now_s)

@@ -28,12 +28,14 @@ class Disruption:
 
     is_of_hosts: it concerns hosts and not a service, so it can also explain a failure that only DNS leads to.
     is_accident: a host has failed or a round has stopped, so no plan excuses a failure.
+    is_of_cluster: the Swarm itself is in trouble, so its list of proxies may be out of date.
     """
 
     text: str
     state: UrlState = UrlState.FAILING
     is_of_hosts: bool = False
     is_accident: bool = False
+    is_of_cluster: bool = False
 
 
 Disruptions = Mapping[str, Disruption]
@@ -98,4 +100,5 @@ def _of_hosts(problem: ProblemView) -> Disruption | None:
     if problem.kind not in ("node", "cluster") or problem.id != f"{problem.kind}/{problem.subject}":
         return None
     is_accident = problem.kind == "node" and problem.reason not in _NO_FAILURES
-    return Disruption(f"{problem.kind} {problem.name}: {problem.cause}", is_of_hosts=True, is_accident=is_accident)
+    text = f"{problem.kind} {problem.name}: {problem.cause}"
+    return Disruption(text, is_of_hosts=True, is_accident=is_accident, is_of_cluster=problem.kind == "cluster")

@@ -66,7 +66,7 @@ class Watch:
 
     state: the state of all targets, as seen through the proxies.
     rolled_out_s: since when the service has run with the labels of `last`.
-    failing_s: since when a domain has been down without a plan.
+    down_s: since when each domain has been down without a plan, by its name.
     is_starting: the present failure has met a release, a stop or a round, after which a service needs time to start.
     disrupted_s: when each present disruption was first seen.
     lagging_s: since when each domain has failed through one proxy, by the domain and the ID of the node.
@@ -76,14 +76,19 @@ class Watch:
     state: UrlState = UrlState.UNKNOWN
     last: Probe | None = None
     rolled_out_s: float = math.inf
-    failing_s: float = math.inf
+    down_s: Mapping[str, float] = field(default_factory=dict)
     is_starting: bool = False
     disrupted_s: Mapping[str, float] = field(default_factory=dict)
     lagging_s: Mapping[tuple[str, str], float] = field(default_factory=dict)
 
     @property
+    def failing_s(self) -> float:
+        """The start of the oldest present failure."""
+        return min(self.down_s.values(), default=math.inf)
+
+    @property
     def pause_s(self) -> float:
-        return RETRY_S if self.failing_s < math.inf and not self.record.failure else INTERVAL_S
+        return RETRY_S if self.down_s.keys() - self.record.down else INTERVAL_S
 
     @property
     def is_planned(self) -> bool:
@@ -170,7 +175,8 @@ def _with_expiry(record: UrlRecord, probe: Probe) -> UrlRecord:
         seen += ((reply, result.target.name) for reply in replies if reply.status)
     ends = ((end_s, name) for reply, name in seen if (end_s := _expiring_s(reply, probe.wall_s)))
     end_s, name = min(ends, default=(0.0, ""))
-    return replace(record, expiring_s=end_s, expiring=name) if seen else record
+    is_removed = record.expiring and record.expiring not in _names(probe.results)
+    return replace(record, expiring_s=end_s, expiring=name) if seen or is_removed else record
 
 
 def _expiring_s(reply: UrlReply, wall_s: float) -> float:
@@ -190,8 +196,10 @@ def _confirmed(watch: Watch, probe: Probe) -> Watch:
 def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
     """The watch with the proxies that have failed for ANSWER_S while another one answered.
 
-    No new failure counts during a round's turn. A known one lasts until that proxy answers or is gone.
+    No new failure counts during a round's turn, or while the Swarm cannot say which of its nodes live.
+    A known one lasts until that proxy answers or is gone.
     """
+    is_excused = probe.is_maintained or any(one.is_of_cluster for one in probe.disruptions.values())
     known = {(failure.domain, failure.node_id): failure for failure in watch.record.proxy_failures}
     lagging_s: dict[tuple[str, str], float] = {}
     failures: list[ProxyFailure] = []
@@ -201,7 +209,7 @@ def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
             failures += (failure for failure in known.values() if failure.domain == name)
         for one in result.failing if result.target.is_routed else ():
             key = name, one.proxy.node_id
-            if result.lagging and not probe.is_maintained:
+            if result.lagging and not is_excused:
                 lagging_s[key] = watch.lagging_s.get(key, probe.at_s)
             if probe.at_s - lagging_s.get(key, math.inf) >= ANSWER_S:
                 advice = proxy_advice(result.target.check, one)
@@ -218,7 +226,7 @@ def _answered(watch: Watch, probe: Probe) -> Watch:
         id for id, since_s in watch.disrupted_s.items() if id in before.harmless or probe.at_s - since_s >= HARMLESS_S
     )
     record = replace(before, harmless=tuple(sorted(harmless)), failure=None, failed_s=0.0, down=(), advice="")
-    return replace(watch, record=record, failing_s=math.inf, is_starting=False)
+    return replace(watch, record=record, down_s={}, is_starting=False)
 
 
 def _failed(watch: Watch, probe: Probe, down: Sequence[Result]) -> Watch:
@@ -226,15 +234,21 @@ def _failed(watch: Watch, probe: Probe, down: Sequence[Result]) -> Watch:
     is_accident = any(cause.is_accident for result in down for cause in watch.causes(result))
     is_stopped = all(watch.state_of(result) is not UrlState.FAILING for result in down)
     if is_stopped or (probe.is_maintained and not is_accident):
-        return replace(watch, failing_s=math.inf, is_starting=True)
-    since_s = min(watch.failing_s, probe.at_s)
-    is_starting = watch.is_starting or probe.is_releasing
-    has_answered = any(result.target.name in watch.record.answered for result in down)
-    patience_s = DOWN_S if has_answered and (is_accident or not is_starting) else ANSWER_S
-    record = watch.record
-    if record.failure or probe.at_s - since_s >= patience_s:
-        record = _with_failure(record, down, probe.wall_s - (probe.at_s - since_s))
-    return replace(watch, record=record, failing_s=since_s, is_starting=is_starting)
+        return replace(watch, down_s={}, is_starting=True)
+    down_s = {name: watch.down_s.get(name, probe.at_s) for name in _names(down)}
+    watch = replace(watch, down_s=down_s, is_starting=watch.is_starting or probe.is_releasing)
+    lasting = [result for result in down if _has_lasted(watch, result.target.name, probe.at_s, is_accident)]
+    if not (lasting or watch.record.failure):
+        return watch
+    failed_s = probe.wall_s - (probe.at_s - watch.failing_s)
+    return replace(watch, record=_with_failure(watch.record, lasting or down, failed_s))
+
+
+def _has_lasted(watch: Watch, name: str, now_s: float, is_accident: bool) -> bool:
+    """Whether this dead domain is a problem already, or has been down for longer than its grace."""
+    is_established = name in watch.record.answered and (is_accident or not watch.is_starting)
+    grace_s = DOWN_S if is_established else ANSWER_S
+    return name in watch.record.down or now_s - watch.down_s[name] >= grace_s
 
 
 def _with_failure(record: UrlRecord, down: Sequence[Result], failed_s: float) -> UrlRecord:
