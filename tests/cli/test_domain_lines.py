@@ -87,3 +87,12 @@ def test_the_urls_of_an_older_server_are_listed_and_a_shared_host_shows_its_path
         "  shop.test/api  answers",
         "  To do: Look.",
     ]
+
+
+def test_a_domain_that_only_dns_has_reached_says_so():
+    reached = {"throughDns": "answering", "isRouted": True}
+    view = serving(domain("a.test", proxies=proxies(False, False), **reached), domain("b.test", **reached))
+    assert domain_lines([view])[1:] == [
+        "  a.test  answers through DNS, but through 0 of 2 proxies",
+        "  b.test  answers through DNS; skep knows no proxy to ask",
+    ]

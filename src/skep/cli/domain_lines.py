@@ -36,6 +36,7 @@ class Domain:
     advice: str = ""
     proxies: tuple[View, ...] = ()
     through_dns: str = "unknown"
+    is_routed: bool = False
 
     @property
     def working(self) -> list[View]:
@@ -64,13 +65,13 @@ class Domain:
         through = f"through {len(self.working)} of {count} {'proxy' if count == 1 else 'proxies'}"
         if self.is_misdirected:
             return f"does not answer through DNS, but {through}"
-        if self.state == "unknown" and self.through_dns == "answering":
-            return "answers through DNS, and is not probed through the proxies"
         if self.state != "answering":
             detail = self.detail if self.is_down else ""
             return ": ".join(filter(None, (RESULTS[self.state], detail)))
         if not self.proxies:
-            return "answers"
+            return "answers through DNS; skep knows no proxy to ask" if self.is_routed else "answers"
+        if not self.working:
+            return f"answers through DNS, but {through}"
         return f"answers {through}" + ("" if self.through_dns == "answering" else ", not yet through DNS")
 
 
@@ -93,6 +94,7 @@ def _domain(view: View, url: View) -> Domain:
         advice=view["advice"],
         proxies=tuple(view.get("proxies", ())),
         through_dns=view.get("throughDns", "unknown"),
+        is_routed=view.get("isRouted", False),
     )
     return replace(domain, state="failing") if domain.is_misdirected else domain
 

@@ -95,11 +95,9 @@ export function domainResult(domain) {
   const noun = proxies.length === 1 ? "proxy" : "proxies";
   const through = `through ${workingProxies(domain).length} of ${proxies.length} ${noun}`;
   if (isMisdirected(domain)) return `does not answer through DNS, but ${through}`;
-  if (state === "unknown" && throughDns === "answering") {
-    return "answers through DNS, and is not probed through the proxies";
-  }
   if (state !== "answering") return isDown(domain) && detail ? `${RESULTS[state]}: ${detail}` : RESULTS[state];
-  if (!proxies.length) return "answers";
+  if (!proxies.length) return domain.isRouted ? "answers through DNS; skep knows no proxy to ask" : "answers";
+  if (!workingProxies(domain).length) return `answers through DNS, but ${through}`;
   return `answers ${through}${throughDns === "answering" ? "" : ", not yet through DNS"}`;
 }
 
