@@ -88,6 +88,11 @@ def is_unplaced(error: str) -> bool:
     return "no suitable node" in error
 
 
+def blames_host_port(error: str) -> bool:
+    """Whether a node was excluded because another task there has the same host-mode port."""
+    return "host-mode port already in use" in error
+
+
 def blames_constraints(error: str) -> bool:
     """Whether constraints excluded some of the nodes."""
     return "scheduling constraints not satisfied" in error

@@ -19,6 +19,7 @@ from skep.model.state import Crash, Exit
 from skep.model.swarm_errors import (
     NODE_DIED_CODE,
     blames_constraints,
+    blames_host_port,
     exit_code,
     failed_task,
     is_failed_pull,
@@ -109,7 +110,9 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
     """The error of one replica. Ages are absolute values, because clocks can differ in either direction."""
     last = tasks[-1]
     failed = [t for t in tasks if t.state in FAILED and abs(wall_s - t.since_s) < window_s]
-    if last.state == "pending" and last.error:
+    # In an update, Swarm holds the new task at "ready" until the old one has stopped and released its port.
+    awaits_port = last.desired_state == "ready" and blames_host_port(last.error)
+    if last.state == "pending" and last.error and not awaits_port:
         return Trouble(NoteKind.UNPLACEABLE, last.error)
     if not failed or _has_outlived(last, failed[-1], wall_s):
         return Trouble(None, "")
