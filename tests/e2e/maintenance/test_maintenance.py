@@ -1,4 +1,4 @@
-"""`skep maintain` patches and reboots real SSH hosts, under requests and with a database (docs/maintenance.md)."""
+"""`skep maintain` patches and reboots real SSH hosts, under requests and with a database (docs/hosts.md)."""
 
 import re
 import subprocess
@@ -22,7 +22,8 @@ from tests.engines.ssh_hosts import SshHost, SshHosts, ssh_hosts
 
 pytestmark = pytest.mark.docker
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "maintenance.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "hosts.md").read_text()
+GUIDE = PAGE.partition("\n## Patch and reboot\n")[2].partition("\n## ")[0]
 ROUND_S = 10 * WITHIN_S
 REPLICAS = {"shop_web": 5, "shop_solo": 1}
 ROWS = count()
