@@ -25,8 +25,7 @@ from tests.engines.receivers import TOKEN, Webhook, ntfy_server, smtp_server, we
 from tests.planner.alerts.samples import HOSTILE, NODE_DOWN, message
 
 SENDERS = UrlSenders(SystemClock())
-PAGE = Path(__file__).parents[2] / "docs" / "alerts.md"
-REFERENCE = PAGE.parent / "reference" / "alerts.md"
+PAGE = Path(__file__).parents[2] / "docs" / "watch.md"
 
 
 @pytest.fixture
@@ -40,7 +39,7 @@ def receiver(url: str, key: bytes = b"") -> Receiver:
 
 
 def example(language: str) -> str:
-    return textwrap.dedent(re.findall(rf"```{language}\n(.*?)```", REFERENCE.read_text(), re.DOTALL)[0])
+    return textwrap.dedent(re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)[0])
 
 
 # --- Webhooks
