@@ -101,5 +101,6 @@ def test_every_field_has_its_row_and_every_row_its_field(tmp_path: Path) -> None
     assert [*(row.name for row in SETTINGS), *tables] == list(settings.__slots__)
 
 
-def test_the_page_is_the_table() -> None:
-    assert (ROOT_DIR / "docs" / "settings.md").read_text() == documentation()
+def test_the_page_ends_with_the_table() -> None:
+    page = (ROOT_DIR / "docs/reference/settings.md").read_text()
+    assert page.partition("\n## All settings\n\n")[2] == documentation()

@@ -1,4 +1,4 @@
-"""The table of settings. The flags of `skep serve` and docs/settings.md are generated from it."""
+"""The table of settings. The flags of `skep serve` and the manual's table are generated from it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -424,227 +424,21 @@ class Settings:
         return {endpoint: cluster.files for cluster in self.cluster_tls for endpoint in cluster.endpoints}
 
 
-# --- docs/settings.md
+# --- The table in the manual
 
-_PAGE: Final = """# Settings
-
-Put the settings into `skep.toml` in the folder of your [installation](installation.md), and run `skep install`. It
-reports all faults before it changes anything, and restarts the servers one by one. That restarts no container.
-
-    resync_s = 60
-
-    [clusters.prod]
-    doctor = "@daily"
-
-    [notify.ops]
-    url_file = "secrets/alerts.age"
-
-A changed comment restarts no server, and neither does the secret of a stack or a repository.
-
-| In an installation | Rule |
-|---|---|
-| `url_file`, `heartbeat_file`, `ca_file`, `tls_cert`, `tls_client_ca` | A path inside the folder. \
-`secrets/NAME.age` is [decrypted](secrets.md). Each manager gets a copy that only root reads. |
-| `secret_file`, `password_file`, `ssh_key_file`, `tls_key` | The same, but it must be a secret. |
-| `tls_listen` | All servers get the same value, so write `":PORT"`. The certificate must name every manager. |
-| `[clusters.NAME]` | Only the installation's own cluster, with `doctor`, `clean_images` and `shared_volumes` |
-| `state_dir`, `config`, `socket`, `engine`, `controller`, `store`, `store_tls`, `store_key`, `server_name`, \
-`peer_listen`, `advertise` | Refused, because `skep install` decides them |
-
-## Registries
-
-For private images, store the password or token with `skep secret set ghcr`, and add:
-
-    [registries."ghcr.io"]                # as in the images' names; "docker.io" for Docker Hub
-    username = "ann"
-    password_file = "secrets/ghcr.age"
-
-The servers use the login to look up tags, and pass it to the Swarm for stacks, workloads and jobs. Without any such
-table, and outside an installation, a server uses the `docker login` of its own user.
-
-## Source
-
-With a source, the servers deploy the stacks [from git](git.md). The managers then get the installation's key, and
-**whoever can push to the branch has root on all hosts**.
-
-    [source]
-    url = "git@example.org:ops/prod.git"
-    ssh_key_file = "secrets/deploy-key.age"
-    host_keys = ["ssh-ed25519 AAAA…"]
-
-| Key | Default | Value |
-|---|---|---|
-| `url` | required | `USER@HOST:PATH`, `ssh://…` or `https://…`, without a password. `http://…` gives root to anyone \
-who can change its traffic. |
-| `branch` | `"main"` | The branch to follow |
-| `path` | the root | The installation's folder in the repository |
-| `interval` | `"2m"` | The time between polls, from `"1s"` to `"24h"` |
-| `prune` | `false` | Remove the stacks and services that a commit drops. Volumes stay. |
-| `ssh_key_file` | required for SSH | A secret with a private key that has no passphrase. Read access is enough. |
-| `host_keys` | required for SSH | The git server's public keys, as `ssh-keyscan HOST` prints them. skep trusts no \
-other. |
-| `password_file` | no login | For HTTPS: a secret with a token or password |
-| `username` | `"git"` | For HTTPS: the token's user |
-| `ca_file` | the system's | For HTTPS: the certificates of a private CA, in PEM |
-
-## Without an installation
-
-Put the settings of `skep serve` into `skep.toml` in the state directory (STATE), and validate them with
-`skep config check`:
-
-    resync_s = 60
-
-    [clusters.prod]
-    endpoints = ["ssh://root@manager-1", "ssh://root@manager-2"]
-
-[Each setting](#all-settings) also has a flag and a variable. A flag overrides the variable, which overrides the file.
-An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
-
-The server reads the file when it starts, so restart it after a change: `systemctl restart skep` with the
-[systemd unit](own-server.md). That restarts no container. For the quickstart, run `scripts/up`, which also
-[restores the example](first-steps.md#start-the-example).
-
-`state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
-directory. [`[notify.NAME]`](alerts.md), [`[repositories.NAME]`](#repositories) and a cluster's
-[`doctor`](doctor.md#on-a-schedule) exist only in the file.
-
-## Clusters of engines
-
-A cluster is one or more Docker Engines, or the managers of one Swarm. skep detects the kind. With TLS:
-
-    [clusters.prod]
-    endpoints = ["tcp://10.0.0.1:2376", "tcp://10.0.0.2:2376"]
-    cert_path = "certs"        # a directory with ca.pem, cert.pem and key.pem; or name each file:
-    # tlscacert = "ca.pem"     # CA that signed the engines' certificates
-    # tlscert = "cert.pem"     # skep's client certificate
-    # tlskey = "key.pem"
-
-The same as flags: `--cluster prod=tcp://10.0.0.1:2376,tcp://10.0.0.2:2376 --cluster-tls prod=certs`.
-Repeat the flags for more clusters. In the environment variables, separate clusters with spaces. Clusters and their
-TLS files from all sources are merged by name.
-
-| Engine | Support |
-|---|---|
-| Docker Engine 20.10, 26.1 and 28.5 | Tested. 26.1 and 28.5 are tested with the containerd image store too. |
-| Other versions from 20.10 on | Supported. Engine 29 is handled as its source says; no test runs it. |
-| Docker Engine before 20.10 | Refused, except behind a [classic Swarm](reference/workloads.md#on-a-classic-swarm). |
-| Podman | Refused. Its list of containers does not show their health. |
-
-| Endpoint | Connection |
-|---|---|
-| `unix:///run/docker.sock` | Local socket. |
-| `tcp://HOST:PORT` | TLS if the cluster has TLS files (default port 2376), otherwise plain HTTP (2375). |
-| `https://HOST:PORT` | TLS. Files are optional if this host trusts the engine and no client certificate is required. |
-| `http://HOST:PORT` | Plain HTTP. |
-| `ssh://USER@HOST:PORT/SOCKET` | Uses local `ssh` and remote `docker`. SOCKET, the engine's socket, is optional. |
-| `context://NAME` | Uses the endpoint and TLS files of a Docker context. |
-
-skep requires TLS 1.2 or newer. An engine's certificate must contain the host name or address of its endpoint.
-Changes to TLS files, including the removal of a CA, apply to new connections without a restart.
-
-ssh never prompts. Configure keys, known hosts and jump hosts in the ssh configuration of the server's user. skep logs
-in once to each host and keeps the connection, so a login may take up to a minute. If the endpoint ends with `?sudo`,
-`docker` runs under `sudo -n`.
-
-## Engines of Swarm nodes
-
-`skep exec`, `skep maintain` and [cleaning](disks.md) need a way to each node. skep already knows a cluster's
-`endpoints` and the machines of its own groups. For all other nodes, set a template:
-
-    [clusters.prod]
-    endpoints = ["ssh://root@manager-1"]
-    node_endpoint = "ssh://root@{address}"
-
-For a Swarm that skep formed, omit `endpoints`. The template then replaces
-[skep's own SSH login](instance-plugins.md#how-skep-reaches-machines), also for the managers.
-
-The template can be any kind of endpoint, and uses the cluster's TLS files. `{address}` is the node's IP address in the
-Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values that are not a plain address or host name.
-
-## Repositories
-
-[Backups and moves](data.md) go through a restic repository:
-
-    [repositories.offsite]
-    url = "s3:https://s3.example.org/backups"
-    secrets = {RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}
-    env = {AWS_DEFAULT_REGION = "eu-central-1"}
-
-| Key | Value |
-|---|---|
-| `url` | restic's address of the repository, without a password. An absolute path must be a folder on each node. |
-| `secrets` | On a Swarm: restic's variables, each with the name of a secret from `skep secret set`. Without an \
-installation, it is from `docker secret create`. |
-| `files` | On a plain Engine: the same variables, each with an absolute path on the engine's host. |
-| `env` | Variables that are not secret. `docker inspect` shows them, so passwords and keys are refused. |
-| `network` | The Docker network of the jobs, for a repository that runs in the cluster. |
-| `check` | The schedule of `restic check`, in UTC, or `"never"`. The default is `"0 12 * * 0"`. \
-A damaged repository is checked daily in any case. |
-| `check_percent` | The share of the data that each check reads. The default is 5. |
-
-A variable that ends with `_FILE`, `_CACERT`, `_CLIENT_CERT` or `_CREDENTIALS` gets the path of its secret. Any other
-variable gets the content. An install [tests new secrets](data.md#change-a-password-or-an-address) first.
-
-| For | Add to `secrets` or `files` |
-|---|---|
-| A REST server with a login | `RESTIC_REST_USERNAME`, `RESTIC_REST_PASSWORD` |
-| S3 without a credentials file | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` |
-| `sftp:` | `SSH_KEY_FILE`, `SSH_KNOWN_HOSTS_FILE`. A key in `files` must be root's, with mode 0600. |
-| A private CA | `RESTIC_CACERT` |
-| A secret address | `RESTIC_REPOSITORY_FILE`, in place of `url` |
-
-Give clusters that share a repository different names. With an append-only repository, leave `keep` out, and run
-`restic forget --prune` with a login that may delete. The first passes of backups pile up there.
-
-### Changes of a repository
-
-New `secrets`, `url`, `env` and `network` take effect together, after they have opened the repository. An install tests
-that with a job on each active node, unless nothing has changed. If the test fails, stacks that back up to this
-repository are not deployed, nor are those that need them. The others are, and so is the stack that defines the
-repository's `network`. One of them may serve the repository, so the install then tests it again.
-
-| The jobs find | The install |
-|---|---|
-| A wrong password on any node | Fails |
-| The repository on at least one node | Succeeds, and warns of the nodes that cannot reach it |
-| No repository | Creates one, and warns of the volumes with earlier backups. Those stay at their address, and need \
-its password. |
-| No repository at the same address, and the password is new | Fails, because only a mount may be missing |
-| No response within 2 minutes | Fails |
-
-A new address waits up to 2 minutes for running transfers. The Swarm keeps the last two versions of each secret, as
-`skep-REPOSITORY-HASH`. An adopted Swarm uses its own secrets of the same names until the folder's have passed, and
-skep never removes those. After `skep restore`, run `skep install`, because the restored state may name older secrets.
-
-## The image of skep's jobs
-
-The nodes pull `backup_image` for backups, checkups and the measuring of disks. The default names a version, and you
-can add `@sha256:…`. A repository with `rclone:` needs an image that also has rclone.
-
-skep looks the tag up after each start, and stores its digest. While the registry is down, jobs therefore still run on
-each node that has the image. On another node, a restore fails before it changes the volume.
-
-Without a registry, install restic 0.18 or newer on skep's host, and run `skep image restic`. Then set
-`backup_image = "skep/restic:1"`. Add that image to `Images` of each group, or copy it to the nodes with `docker save`
-and `docker load`. Copy rest-server's image for [the smallest repository](data.md#the-smallest-repository) likewise.
-
-If the setting has its default, and every group has `skep/web:1` in `Images`, all but restic's jobs use that image. So
-the quickstart needs no registry.
-
-## All settings
-
+_HEADER: Final = """\
 | Name | Flag | Environment | Default (limits) | Description |
 |---|---|---|---|---|
 """
 
 
 def documentation() -> str:
-    """The text of docs/settings.md. A test checks that the page matches."""
+    """The table at the end of docs/reference/settings.md. A test checks that the page matches."""
     rows = [
         f"| `{row.in_file or row.name}` | `{row.flag}` | `{row.env}` | {_in_words(row)} | {row.reason} |"
         for row in SETTINGS
     ]
-    return _PAGE + "\n".join(rows) + "\n"
+    return _HEADER + "\n".join(rows) + "\n"
 
 
 def _in_words(row: Setting) -> str:
