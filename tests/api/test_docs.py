@@ -1,4 +1,4 @@
-"""What docs/api.md says: every command in it is run, and every route is in it."""
+"""The manual's pages about the API: every command in them is run, and every route is in them."""
 
 import re
 import shutil
@@ -14,7 +14,8 @@ from tests.api.front_double import ALONE, INFO, FrontDouble
 from tests.api.running import Running, running
 from tests.api.whole import WholeFront
 
-PAGE = (Path(__file__).parents[2] / "docs" / "api.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "reference/api.md").read_text() + (DOCS / "internals/api.md").read_text()
 COMMANDS = re.findall(r"^    (curl .*)$", PAGE, re.MULTILINE)
 ENDLESS = 28
 """curl's exit code for time that is up."""
