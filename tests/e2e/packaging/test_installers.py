@@ -1,4 +1,4 @@
-"""pipx and uv install and upgrade the last commit as docs/get-skep.md says, with the index's newest libraries."""
+"""pipx and uv install and upgrade the last commit as docs/install.md says, with the index's newest libraries."""
 
 import os
 import shutil
@@ -36,7 +36,7 @@ class Computer:
         return subprocess.check_output(command, cwd=self.home, env=environ, text=True, timeout=BUILD_WITHIN_S).strip()
 
     def follow(self, command: str, *arguments: str | Path) -> None:
-        assert command in (ROOT / "docs/get-skep.md").read_text()
+        assert command in (ROOT / "docs/install.md").read_text()
         program, *words = command.split()
         self.run(find_uv_bin() if program == "uv" else program, *words, *arguments, UV_PYTHON_DOWNLOADS="never")
 
