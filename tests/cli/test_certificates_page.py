@@ -1,4 +1,4 @@
-"""docs/certificates.md works as printed: its commands are run, in order."""
+"""The manual's commands for certificates work as printed: they are run, in order."""
 
 import os
 import re
@@ -18,13 +18,16 @@ from tests.conditions import until
 from tests.engines.host import host_engine
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "certificates.md").read_text()
-REFERENCE = (DOCS / "reference/access.md").read_text()
-BLOCKS = re.findall(r"^```sh ?(\w*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-"""Where each is run (empty for here, else with a server or as its user), and its commands."""
-BOTH, RENEWED, NEW = (script for _, script in BLOCKS[8:11])
+REFERENCE = (DOCS / "internals/access.md").read_text()
+PAGES = (DOCS / "access.md").read_text() + (DOCS / "own-server.md").read_text() + REFERENCE
+FOUND = re.findall(r"^```sh ?(\w*)\n(.*?)^```$", PAGES, re.MULTILINE | re.DOTALL)
+BLOCKS = dict(FOUND)
+"""The commands of each block, by the name after its language."""
+HERE = ("create", "check", "inspect", "renew", "both", "renewed", "new", "existing")
+"""The blocks that need no server."""
+BOTH, RENEWED, NEW = (BLOCKS[name] for name in ("both", "renewed", "new"))
 """The three steps from one CA to the next."""
-NAMES = "".join(BLOCKS[0][1].splitlines(keepends=True)[:2])
+NAMES = "".join(BLOCKS["create"].splitlines(keepends=True)[:2])
 """The page's first lines: where all of it lies."""
 
 
@@ -72,19 +75,18 @@ def running(home: Path, script: str) -> Iterator[None]:
 
 
 def test_every_block_is_run_somewhere() -> None:
-    assert [where for where, _ in BLOCKS] == ["", "engine", "client", "", "serve", "user", *[""] * 6]
-    assert PAGE.count("```") == 2 * len(BLOCKS)
+    assert sorted(name for name, _ in FOUND) == sorted([*HERE, "engine", "client", "serve", "user"])
 
 
 @pytest.mark.slow
 def test_the_commands_work_as_printed(home: Path) -> None:
-    shown = run(home, "\n".join(script for where, script in BLOCKS if not where))
+    shown = run(home, "\n".join(BLOCKS[name] for name in HERE))
     for words in (
         "dashboard  client  viewer",
-        "node-1     server",
+        "prod       server",
         "subject=OU=skep:viewer, CN=dashboard",
         "cert.pem: OK",
-        "renewed node-1 in",
+        "renewed prod in",
         "made bob (admin) in",
     ):
         assert words in shown.replace(" = ", "="), words  # OpenSSL 3.0 prints the spaces
@@ -92,11 +94,11 @@ def test_the_commands_work_as_printed(home: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("file", ["ca.pem", "ca-key.pem", "node-1/cert.pem", "node-1/key.pem"])
+@pytest.mark.parametrize("file", ["ca.pem", "ca-key.pem", "prod/cert.pem", "prod/key.pem"])
 def test_modes_are_as_printed(home: Path, file: str) -> None:
-    run(home, BLOCKS[0][1])
+    run(home, BLOCKS["create"])
     mode = (home / ".local/state/skep/certs" / file).stat().st_mode & 0o777
-    (row,) = [line for line in REFERENCE.splitlines() if f"`{file.replace('node-1', 'NAME')}` |" in line]
+    (row,) = [line for line in REFERENCE.splitlines() if f"`{file.replace('prod', 'NAME')}` |" in line]
     assert row.endswith(f"| {mode:04o} |")
 
 
@@ -104,7 +106,7 @@ def test_modes_are_as_printed(home: Path, file: str) -> None:
 async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(home: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
-    serve, user = (dict(BLOCKS)[where].replace("2476", port) for where in ("serve", "user"))
+    serve, user = (BLOCKS[where].replace("2476", port) for where in ("serve", "user"))
     submit = user.replace("--fail", "-sS -d '{}'").replace("/status", "/submit")
 
     async def answer() -> str:
@@ -113,7 +115,7 @@ async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(hom
     async def same_as(before: str) -> bool:
         return ssl.get_server_certificate(("127.0.0.1", int(port))) == before
 
-    run(home, BLOCKS[0][1])
+    run(home, BLOCKS["create"])
     with running(home, f"{NAMES}\nexec {serve}"):
         await until(answer, "[]")
         assert "(skep:viewer): POST requires skep:admin" in run(home, f"{NAMES}\n{submit}")
@@ -129,7 +131,7 @@ async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new
     """`early` got none of the new files, `late` nothing but the ca.pem with both."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
-    serve, user = (dict(BLOCKS)[where].replace("2476", port) for where in ("serve", "user"))
+    serve, user = (BLOCKS[where].replace("2476", port) for where in ("serve", "user"))
 
     async def refused(files: str) -> bool:
         return attempt(home, f"{NAMES}\n{user.replace('$certs/dashboard', files)}").stdout.strip() != "[]"
@@ -137,13 +139,13 @@ async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new
     async def certificate() -> str:
         return ssl.get_server_certificate(("127.0.0.1", int(port)))
 
-    run(home, f"{BLOCKS[0][1]}\ncp -r $certs/dashboard ~/early")
+    run(home, f"{BLOCKS['create']}\ncp -r $certs/dashboard ~/early")
     with running(home, f"{NAMES}\nexec {serve}"):
         await until(lambda: refused("~/early"), False)
         run(home, f"{NAMES}\n{BOTH}\ncp -r $certs/dashboard ~/late")
         assert [await refused(files) for files in ("~/early", "~/late")] == [False, False]
         run(home, f"{NAMES}\n{RENEWED}")
-        renewed = (home / ".local/state/skep/certs/node-1/cert.pem").read_text()
+        renewed = (home / ".local/state/skep/certs/prod/cert.pem").read_text()
         await until(certificate, renewed)
         assert [await refused(files) for files in ("~/early", "~/late", "$certs/dashboard")] == [True, False, False]
         run(home, f"{NAMES}\n{NEW}")
@@ -153,7 +155,7 @@ async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new
 
 @pytest.mark.docker
 def test_an_engine_takes_them_as_printed(home: Path) -> None:
-    begin, engine, client = (BLOCKS[number][1] for number in range(3))
+    begin, engine, client = (BLOCKS[name] for name in ("create", "engine", "client"))
     words = shlex.split(run(home, f"{begin}\nprintf '%q ' {engine}").splitlines()[-1])
     assert words[:3] == ["dockerd", "-H", "unix:///var/run/docker.sock"]  # the tests' engine has a socket of its own
     with host_engine(words[3:]) as host:
@@ -166,7 +168,7 @@ def test_an_engine_takes_them_as_printed(home: Path) -> None:
         assert (taken.returncode, taken.stdout.endswith("OK")) == (0, True), taken.stderr
         assert "Server:" in taken.stdout
         # A server's certificate is none for clients, and without one nobody gets in. Why may get lost on its way.
-        for refused in (client.replace("$certs/ann", "$certs/node-1"), "curl -sS -k https://localhost:2376/_ping"):
+        for refused in (client.replace("$certs/ann", "$certs/prod"), "curl -sS -k https://localhost:2376/_ping"):
             told = inside(refused)
             assert told.returncode != 0
             assert "Server:" not in told.stdout
@@ -176,10 +178,10 @@ def test_an_engine_takes_them_as_printed(home: Path) -> None:
 @pytest.mark.docker
 def test_an_engine_that_trusts_both_cas_takes_old_and_new_certificates(home: Path) -> None:
     """And docker's client, which trusts both, takes the engine's old one: it was not restarted since."""
-    begin, engine, client = (BLOCKS[number][1] for number in range(3))
+    begin, engine, client = (BLOCKS[name] for name in ("create", "engine", "client"))
     words = shlex.split(run(home, f"{begin}\n{BOTH}\nprintf '%q ' {engine}").splitlines()[-1])
     with host_engine(words[3:]) as host:
         enter = f"nsenter --net --target={host.pid} bash -ec"
         for _ in range(2):
             assert "Server:" in run(home, f"{enter} {shlex.quote(f'{NAMES}{client}')}")
-            assert "renewed node-1 in" in run(home, f"{NAMES}\n{RENEWED}")
+            assert "renewed prod in" in run(home, f"{NAMES}\n{RENEWED}")
