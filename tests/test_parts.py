@@ -34,7 +34,7 @@ def test_scripts_test_finds_every_test_that_is_marked_quick() -> None:
 
 
 def test_the_guide_says_when_to_run_each_part() -> None:
-    guide = (ROOT / "docs" / "testing.md").read_text()
+    guide = (ROOT / "docs/internals/testing.md").read_text()
     assert [part.name for part in PARTS if f"`{part.name}`" not in guide] == []
 
 
