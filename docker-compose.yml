@@ -1,4 +1,4 @@
-# Runs the Swarm cluster state manager (docs/own-server.md). Replace 203.0.113.13:3376 with your manager's address.
+# Runs the Swarm cluster state manager (docs/plugins/state-manager.md). Replace 203.0.113.13:3376 with your manager's address.
 # Build the image with `scripts/image --uid UID`, where UID owns the keys in /etc/docker.
 services:
   swarm-cluster-state-manager:

@@ -24,7 +24,7 @@ def cloud(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cloud]:
 
 
 def test_the_docs_name_the_providers_that_this_suite_runs_on() -> None:
-    page = (Path(__file__).parents[2] / "docs/reference/clouds.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/plugins/clouds.md").read_text()
     assert sorted(re.findall(r"^\| `(\w+)` \| \[", page, re.MULTILINE)) == sorted(PROVIDERS)
 
 

@@ -357,7 +357,7 @@ async def test_the_documented_options_for_a_swarm_reach_the_cloud(
     opened: Opener, provider: str, title: str, sent: list[str]
 ) -> None:
     [cell] = re.findall(
-        rf"^\| {title} \| (`\w+: .*?) \|", (Path(__file__).parents[2] / "docs/clouds.md").read_text(), re.M
+        rf"^\| {title} \| (`\w+: .*?) \|", (Path(__file__).parents[2] / "docs/plugins/clouds.md").read_text(), re.M
     )
     options = YAML(typ="safe").load(f"{{{cell.replace('`', '')}}}")
     cloud, requests = opened(provider), []

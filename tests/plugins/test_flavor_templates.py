@@ -18,7 +18,7 @@ from tests.fakes.engine import FakeEngines
 from tests.sim.loop import SimClock
 from tests.sim.world import World
 
-PAGE = (Path(__file__).parent.parent.parent / "docs" / "flavors.md").read_text()
+PAGE = (Path(__file__).parent.parent.parent / "docs/plugins/flavors.md").read_text()
 PAGE = PAGE[PAGE.index("## Templates") : PAGE.index("## Attachments")]
 COMMON, SWARM = PAGE.split("`flavor-swarm` adds these variables")
 COMPAT = "SPEC INSTANCE_LOGICAL_ID ALLOCATIONS INDEX INFRAKIT_LABELS SWARM_MANAGER_ADDR SWARM_INITIALIZED"

@@ -1,4 +1,4 @@
-"""examples/cloud.yaml, in an account that is prepared as docs/clouds.md says. The cloud's API is simulated."""
+"""examples/cloud.yaml, in an account that is prepared as docs/plugins/clouds.md says. The cloud's API is simulated."""
 
 import itertools
 import json
@@ -25,7 +25,8 @@ EXAMPLE = (
 
 def doctl_flags(skep_host: str) -> dict[str, str]:
     """Run the page's commands with a doctl that only prints its arguments."""
-    [commands] = re.findall(r"^ +skep_host=.*?\n(.*?)\n\n", (ROOT / "docs" / "clouds.md").read_text(), re.M | re.S)
+    page = (ROOT / "docs/plugins/clouds.md").read_text()
+    [commands] = re.findall(r"^ +skep_host=.*?\n(.*?)\n\n", page, re.M | re.S)
     script = f'doctl() {{ printf "%s\\n" "$@"; }}; skep_host={skep_host}\n{commands}'
     return dict(itertools.pairwise(subprocess.check_output(["sh", "-euc", script], text=True).splitlines()))
 

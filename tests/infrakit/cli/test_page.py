@@ -1,4 +1,4 @@
-"""docs/infrakit.md says what the command line and the programs do."""
+"""docs/plugins/infrakit.md says what the command line and the programs do."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ import pytest
 from skep.infrakit.cli.command_table import COMMANDS
 
 ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs" / "infrakit.md").read_text()
+PAGE = (ROOT / "docs/plugins/infrakit.md").read_text()
 ROWS = [row for row in PAGE.splitlines() if row.startswith("| `infrakit")]
 
 
