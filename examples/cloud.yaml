@@ -1,6 +1,6 @@
 # A Swarm of three managers and two workers on DigitalOcean, with a web server on each node.
 #
-# docs/clouds.md creates its private network and firewall. Fill in the two values in capitals, then:
+# docs/plugins/clouds.md creates its private network and firewall. Fill in the two values in capitals, then:
 #
 #   skep apply -f examples/cloud.yaml --wait --timeout 20m
 #

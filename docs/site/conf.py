@@ -14,6 +14,8 @@ from sphinx.util import logging
 
 _log = logging.getLogger(__name__)
 _ROOT = Path(__file__).parents[2]
+_TABLES = {"README": "\n## Documentation\n", "docs/internals/README": "# Internals\n"}
+"""The pages that list others, and the heading above each one's table."""
 
 project = "skep"
 [release] = re.findall(r'__version__ = "(.+)"', (_ROOT / "src/skep/__init__.py").read_text())
@@ -37,10 +39,10 @@ html_use_index = False
 
 
 def _add_navigation(_app: Sphinx, page: str, source: list[str]) -> None:
-    """Make each row of the README's table a part of the sidebar. Sphinx warns of a page that is in none."""
-    if page != root_doc:
+    """Make each row of a table of pages a part of the sidebar. Sphinx warns of a page that is in none."""
+    if page not in _TABLES:
         return
-    table = source[0].partition("\n## Documentation\n")[2]
+    table = source[0].partition(_TABLES[page])[2]
     for part, links in re.findall(r"^\| \*\*(.+?)\*\* \| (.+) \|$", table, re.MULTILINE):
         entries = "".join(f"{title} <{path}>\n" for title, path in re.findall(r"\[(.+?)\]\((.+?)\)", links))
         source[0] += f'\n```{{toctree}}\n:hidden:\n:caption: "{part}"\n\n{entries}```\n'

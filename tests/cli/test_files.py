@@ -57,7 +57,7 @@ def test_what_can_not_be_looked_at_in_a_folder_is_told_with_its_name(tmp_path: P
 
 
 def test_standard_input_that_is_closed_is_told(shell: Shell) -> None:
-    """255 is what docs/cli.md says of `plan`; 70 is for bugs."""
+    """255 is what docs/reference/cli.md says of `plan`; 70 is for bugs."""
     for command, code in ("apply", 1), ("plan", 255):
         line = shlex.join([*PROGRAM, command, "-f", "-"])
         run = subprocess.run(

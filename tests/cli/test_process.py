@@ -128,7 +128,7 @@ def test_a_reader_that_goes_away_is_no_error(shell: Shell, front: FrontDouble) -
 def test_output_that_can_not_be_written_is_told(
     shell: Shell, front: FrontDouble, redirection: str, reason: str, line: str, code: int, unbuffered: str
 ) -> None:
-    """255 is what docs/cli.md says of `plan`; 70 is for bugs, 120 is Python's own."""
+    """255 is what docs/reference/cli.md says of `plan`; 70 is for bugs, 120 is Python's own."""
     front.log = [Event(1, 0.0, "workload/web", "Missing", "x" * 20_000)]
     run = subprocess.run(
         ["sh", "-c", f"{shlex.join([*PROGRAM, *line.split()])} {redirection}"],

@@ -120,7 +120,7 @@ def test_names_of_fields_match_in_any_case_and_unknown_ones_are_passed_over() ->
     ],
 )
 def test_what_skep_can_not_keep_is_told_with_its_place(id: str, allocation: object, told: str) -> None:
-    """The limits in docs/infrakit.md, which InfraKit did not have."""
+    """The limits in docs/plugins/infrakit.md, which InfraKit did not have."""
 
     async def body(site: Site) -> None:
         asked = CommittedGroup(id, changed(Allocation=allocation))
@@ -136,7 +136,7 @@ def test_what_skep_can_not_keep_is_told_with_its_place(id: str, allocation: obje
 
 
 def test_a_key_that_is_there_twice_in_properties_of_a_plugin_is_told_with_its_place() -> None:
-    """A limit in docs/infrakit.md, too."""
+    """A limit in docs/plugins/infrakit.md, too."""
 
     async def body(site: Site) -> None:
         twice = changed(Flavor={"Plugin": "flavor", "Properties": {"Init": []}}).replace(b'"Init"', b'"Init":[],"Init"')

@@ -71,7 +71,7 @@ def test_machines_are_made_in_the_current_folder_from_a_template(vagrant: FakeVa
 
 
 def test_a_machine_whose_tags_cant_be_read_is_destroyed_by_name(vagrant: FakeVagrant, tmp_path: Path) -> None:
-    """Its group is unknown, so it is not listed. docs/instance-plugins.md names this command."""
+    """Its group is unknown, so it is not listed. docs/plugins/instance-plugins.md names this command."""
     (tmp_path / "spec.json").write_text('{"Properties":{"Box":"b"}}')
     with served(vagrant):
         name = infrakit(vagrant, "provision", "spec.json").stdout.strip()

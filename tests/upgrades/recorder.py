@@ -1,6 +1,6 @@
 """Records what a release stores, and the engines that it leaves. scripts/record-release runs it with that release.
 
-skep's own files are copied unchanged. docs/testing.md lists the parts of a recording.
+skep's own files are copied unchanged. docs/internals/testing.md lists the parts of a recording.
 """
 
 import json

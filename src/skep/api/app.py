@@ -62,7 +62,7 @@ def create_api(
     app = _Application(
         title="skep",
         version=plane.server.info.version,
-        description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
+        description="Declarative, self-healing Docker Swarms. See docs/reference/api.md for examples.",
         openapi_url=None,
         redirect_slashes=False,  # an empty name must return 404, not redirect to the list
         default_response_class=JsonLine,

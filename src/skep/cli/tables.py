@@ -1,4 +1,4 @@
-"""Turns API views into tables and one-word states. Column names and order are stable (docs/cli.md)."""
+"""Turns API views into tables and one-word states. Column names and order are stable (docs/internals/cli.md)."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -10,7 +10,7 @@ step before it takes it, so another server can continue after a crash. A *term* 
 and gets a control plane of its own.
 
 All I/O goes through the interfaces in `ports.py`, so the simulation runs this same code. Rule numbers in this package,
-such as W2 or N15, refer to docs/reference/semantics.md.
+such as W2 or N15, refer to docs/internals/semantics.md.
 
 Read `control_plane.py` first, and then `loop/`.
 """

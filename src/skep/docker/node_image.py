@@ -209,7 +209,7 @@ def _add(tar: tarfile.TarFile, entry: Entry) -> None:
 # --- Images
 
 REGISTRY_IMAGE = "docker:28-dind"
-"""The preferred machine image, if it can be pulled. Run the tests on a major version first (docs/testing.md)."""
+"""The preferred machine image, if it can be pulled. Test a new major version first (docs/internals/testing.md)."""
 RECIPE = 1
 """Version of the image's contents. It is part of the tag, so that an outdated image is not reused."""
 CHUNK_BYTES = 1024 * 1024

@@ -16,6 +16,6 @@ Start with `rpc_server.py`, which lists every method. The parts:
 - `programs/` has the `infrakit-*` executables, and `cli/` the `infrakit` command.
 
 Scripts and InfraKit's own programs depend on the exact texts, so odd wording and spacing are deliberate.
-Comments cite docs/reference/infrakit-compat.md: `(2.6)` is a section of it, and `(G7)` is one of InfraKit's
+Comments cite docs/internals/infrakit-compat.md: `(2.6)` is a section of it, and `(G7)` is one of InfraKit's
 defects, from its section 3.10.
 """

@@ -19,5 +19,5 @@ Take care when you change a type:
 - `phrases.py` holds the texts that skep itself reads back, also from earlier releases.
 
 A name that ends in `_s` is in seconds. A function that ends in `_fault` returns an error message, or "" for a valid
-value. Numbers such as W40 and N5 cite the rules in docs/reference/semantics.md.
+value. Numbers such as W40 and N5 cite the rules in docs/internals/semantics.md.
 """

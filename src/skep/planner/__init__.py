@@ -19,5 +19,5 @@ each plan before its first action runs.
 messages. Each other package decides for one feature, such as `stacks/` or `backups/`. `schedules.py` and
 `overdue.py` serve all features that have a schedule.
 
-References such as W9 and N5 are the numbered rules of docs/reference/semantics.md.
+References such as W9 and N5 are the numbered rules of docs/internals/semantics.md.
 """

@@ -369,7 +369,7 @@ class NodeEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The validated settings of `skep serve`. docs/settings.md explains each.
+    """The validated settings of `skep serve`. docs/reference/settings.md explains each.
 
     An empty `engine` or `node_image` is detected automatically. An empty `web_listen` selects the default address. Any
     other empty listen address disables that listener.

@@ -1,4 +1,4 @@
-"""Programs come and go while groups run, as docs/infrakit.md promises: real processes, asked by the command line."""
+"""Programs come and go while groups run, as docs/plugins/infrakit.md promises, with real processes."""
 
 import json
 import signal

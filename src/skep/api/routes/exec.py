@@ -1,4 +1,4 @@
-"""The WebSocket that runs a command in a replica. docs/api.md describes its messages."""
+"""The WebSocket that runs a command in a replica. docs/internals/api.md describes its messages."""
 
 import asyncio
 from contextlib import suppress
@@ -62,8 +62,10 @@ def exec_router(sessions: ExecSessions) -> APIRouter:
 
     @router.get(PATH, operation_id="exec", status_code=101, response_class=Response, response_description="A WebSocket")
     async def run_command(name: str) -> Response:
-        """Run a command in a replica, such as `web.3`, over a WebSocket. docs/api.md describes the messages."""
-        problem = Problem("this path requires a WebSocket: use `skep exec`, or see docs/api.md", "UpgradeRequired")
+        """Run a command in a replica, such as `web.3`, over a WebSocket. docs/internals/api.md has the messages."""
+        problem = Problem(
+            "this path requires a WebSocket: use `skep exec`, or see docs/internals/api.md", "UpgradeRequired"
+        )
         return problem_response(426, problem, {"Upgrade": "websocket"})
 
     router.add_websocket_route(PATH, partial(_serve, sessions))

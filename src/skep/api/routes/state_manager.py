@@ -26,7 +26,7 @@ FILE = "body.json"
 _SPEC: dict[str, Any] = {
     "type": "object",
     "title": "ClusterStateObject",
-    "description": "A workload. The state manager defines Name, Image and Count. See docs/specs.md for more fields.",
+    "description": "A workload. The state manager defines Name, Image and Count. docs/reference/specs.md has more.",
     "required": ["Name", "Image"],
     "properties": {
         "Name": {"type": "string", "minLength": 1, "maxLength": NAME_MAX},

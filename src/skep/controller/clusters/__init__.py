@@ -14,5 +14,5 @@ Read `registry.py` first: it answers "which manager of this cluster can I call n
 - `join_tokens.py` rotates used tokens, and `quorum_recovery.py` recovers a Swarm from one manager.
 - `machine_identity.py` computes the tags and hashes of a group's machines.
 
-Codes such as W35 or N9 name rules in `docs/reference/semantics.md`.
+Codes such as W35 or N9 name rules in `docs/internals/semantics.md`.
 """

@@ -12,5 +12,5 @@ server away from machines that live on another server's host, which it would tak
 
 `machine_reach.py` and `machine_login.py` reach machines whose plugin knows only their addresses.
 
-Codes such as N9 name rules in `docs/reference/semantics.md`.
+Codes such as N9 name rules in `docs/internals/semantics.md`.
 """

@@ -16,5 +16,5 @@ Read `reconciler.py` first: it is one reconcile, step by step. Around it:
 Other background work runs under `supervisor.py`, which retries a step that fails. `keyed_tasks.py`, `alarm.py`
 and `tasks.py` are its helpers. All of it ends with the *term*, this server's time as the leader.
 
-Codes such as W2 or N15 name rules in `docs/reference/semantics.md`.
+Codes such as W2 or N15 name rules in `docs/internals/semantics.md`.
 """

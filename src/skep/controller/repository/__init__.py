@@ -14,5 +14,5 @@ Read `specs.py` first, then `records.py`. The other modules:
 - `documents.py` stores any other type of document, through `leader_store.py`. `backups.py`, `sets.py`,
   `site_pause.py` and `restic_repositories.py` build on it.
 
-Codes such as W40 name rules in `docs/reference/semantics.md`.
+Codes such as W40 name rules in `docs/internals/semantics.md`.
 """

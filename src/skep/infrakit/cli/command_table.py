@@ -1,4 +1,4 @@
-"""The commands of `infrakit` and their flags (infrakit-compat.md 1.2). docs/infrakit.md lists the additions."""
+"""The commands of `infrakit` and their flags (infrakit-compat.md 1.2). docs/plugins/infrakit.md lists the additions."""
 
 from collections.abc import Callable, Sequence
 from csv import reader

@@ -22,7 +22,7 @@ from skep.system.clock import SystemClock
 from skep.system.folders import home_or_root
 
 PULL_TIMEOUT_S = 5.0
-"""Pull timeout, after which the node image is built from this host's engine (docs/instance-plugins.md)."""
+"""Pull timeout, after which the node image is built from this host's engine (docs/plugins/instance-plugins.md)."""
 
 
 @plugin_command("instance-docker", "Instance plugin whose machines are containers with a Docker Engine.")

@@ -96,7 +96,7 @@ def _overlaps(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator
             is_used = bool(tasks[name]) or any(name in user.networks for user in usage.users.values())
             result = CheckResult.FAILED if hides and is_used else CheckResult.WARNING
             users = "services with a port in the routing mesh" if is_ingress(network) else "its containers"
-            advice = "recreate the network with another subnet, as in docs/doctor.md"
+            advice = "recreate the network with another subnet, as in docs/watch.md"
             yield Finding(Check.OVERLAP, result, f"{text}, so {users} reach no host in it", advice, network=name)
         elif unknown:
             yield replace(unknown[0], network=name)

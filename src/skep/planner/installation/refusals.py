@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from skep.model.installation import Database, HostState, Membership, Stamp, StoreKind
 from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, is_split, named, platform_of
 
-_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/reference/install.md)"
+_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/internals/install.md)"
 _GIVE_UP = "To give up a host's store, run `systemctl disable --now skep` there, and rename /opt/skep and /var/lib/skep"
 _TABLES = ("clusters.", "notify.", "repositories.")
 
@@ -287,7 +287,7 @@ def _store(survey: InstallationSurvey) -> Iterator[str]:
         yield "If such a host is gone for good, remove it from machines.yaml and installation.json, and add --adopt"
     elif is_store_lost(survey) and not survey.consent.adopt:
         yield (
-            "the Swarm runs, but skep's store is gone. Restore a backup, as docs/installation.md shows. To go on "
+            "the Swarm runs, but skep's store is gone. Restore a backup, as docs/recover.md shows. To go on "
             "with an empty store, add --adopt"
         )
 
