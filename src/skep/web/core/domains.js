@@ -41,6 +41,9 @@ function ownDomains({ service, url, state, detail, advice, domains }) {
     proxies: [],
     throughDns: "unknown",
     hasAnswered: false,
+    isRouted: false,
+    isServed: state === "answering",
+    isNew: false,
   };
   return (domains?.length ? domains : [ofUrl]).map((domain) => {
     const isOnlyUrl = !domain.proxies.length && host.toLowerCase().startsWith(domain.name.toLowerCase());
