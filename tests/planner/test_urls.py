@@ -190,6 +190,11 @@ def test_unknown_proxies_prove_no_failure() -> None:
     assert (watch.state, watch.record) == ("unknown", UrlRecord())
 
 
+def test_unknown_proxies_are_soon_asked_for_again() -> None:
+    known = result(UrlReply("HTTP 200", 200, is_marked=True), UrlReply("HTTP 200", 200, is_marked=True))
+    assert watched(replace(known, inside=None)).pause_s < watched(known).pause_s
+
+
 @pytest.mark.parametrize("is_accident", [False, True])
 def test_a_round_excuses_a_dead_domain_unless_another_host_fails(is_accident: bool) -> None:
     disruptions = {"node": Disruption("", is_of_hosts=True, is_accident=is_accident)}

@@ -88,7 +88,10 @@ class Watch:
 
     @property
     def pause_s(self) -> float:
-        return RETRY_S if self.down_s.keys() - self.record.down else INTERVAL_S
+        """The pause before the next probe. It is short during a new failure, and while the proxies are unknown."""
+        results = self.last.results if self.last else ()
+        lacks_proxies = any(result.target.is_routed and result.inside is None for result in results)
+        return RETRY_S if lacks_proxies or self.down_s.keys() - self.record.down else INTERVAL_S
 
     @property
     def is_planned(self) -> bool:
