@@ -1,0 +1,11 @@
+"""Builds: images that an installation makes from its users' own source, and that no registry has."""
+
+BUILD_PREFIX = "127.0.0.2:0/"
+"""The start of a build's name: a registry address at which every pull fails at once.
+
+It differs from `ALIAS_PREFIX`, because an alias stands for the image of a registry, and a build never does.
+"""
+
+
+def is_build(image: str) -> bool:
+    return image.startswith(BUILD_PREFIX)
