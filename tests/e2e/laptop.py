@@ -1,4 +1,4 @@
-"""An admin's computer: it has skep and an SSH key for the hosts, but no server and no Docker."""
+"""An admin's computer: it has skep and an SSH key for the hosts, but no server and no Docker Engine."""
 
 import os
 import shlex
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.e2e.skep import SKEP
 from tests.e2e.waiting import WITHIN_S
+from tests.engines import conda
 from tests.engines.host import HostEngine
 from tests.engines.host_systems import WITH_SYSTEMD, System
 from tests.engines.ssh_hosts import SshHost, SshHosts, ssh_hosts
@@ -55,6 +56,10 @@ class Laptop:
             for disk in self.network.folder.glob("disk-*"):  # they take memory
                 subprocess.run(["find", disk, "-xdev", "-type", "f", "-delete"], check=True, timeout=WITHIN_S)
             list(threads.map(lambda host: host.rebuild(WITH_SYSTEMD), self.hosts))
+
+    def add_buildx(self) -> None:
+        """Install the plugin of the docker client that builds images."""
+        conda.add_buildx(self.network.home / ".docker")
 
     def init(self, *options: str) -> str:
         """Write the folder for all hosts."""

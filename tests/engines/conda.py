@@ -9,7 +9,13 @@ from tests.engines.cache import cached
 from tests.engines.host import EngineMissingError
 from tests.engines.newer import BUILD_WITHIN_S
 
-VERSIONS = {"docker-compose": "5.5.1", "gitea": "1.25.5", "rclone": "1.73.3", "traefik": "3.7.1"}
+VERSIONS = {
+    "docker-buildx": "0.34.1",
+    "docker-compose": "5.5.1",
+    "gitea": "1.25.5",
+    "rclone": "1.73.3",
+    "traefik": "3.7.1",
+}
 """Debian's rclone is too old to serve S3."""
 
 POSTGRES = {17: ("postgresql=17.10", "pgvector=0.8.1", "postgis=3.6.0"), 18: ("postgresql=18.6",)}
@@ -26,6 +32,12 @@ def program(name: str) -> Path:
         shutil.rmtree(folder / "env")
 
     return cached(name, package, fetch) / name
+
+
+def add_buildx(docker_config: Path) -> None:
+    """Make buildx a plugin of the docker client that reads this folder, such as a user's `.docker`."""
+    (docker_config / "cli-plugins").mkdir(parents=True, exist_ok=True)
+    (docker_config / "cli-plugins" / "docker-buildx").symlink_to(program("docker-buildx"))
 
 
 def postgres(major: int, home: str) -> Path:
