@@ -9,3 +9,8 @@ It differs from `ALIAS_PREFIX`, because an alias stands for the image of a regis
 
 def is_build(image: str) -> bool:
     return image.startswith(BUILD_PREFIX)
+
+
+def readable(image: str) -> str:
+    """An image's name for people: `build shop/web:TAG` for a build, and any other name unchanged."""
+    return f"build {image.removeprefix(BUILD_PREFIX)}" if is_build(image) else image

@@ -1,0 +1,67 @@
+"""The builds of a cluster as the server stores and shows them.
+
+The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+
+@dataclass(frozen=True, slots=True)
+class KnownBuild:
+    """The stored facts about one build. `source` and `commit` are texts for people, and empty if unknown.
+
+    needed_s: the wall time at which it was last announced or current, or else first found on a node.
+    announced_s: the wall time at which a client last announced it, or 0.
+    """
+
+    needed_s: float
+    announced_s: float = 0.0
+    source: str = ""
+    commit: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class KnownBuilds:
+    """The stored builds of a cluster, by their names."""
+
+    builds: Mapping[str, KnownBuild] = field(default_factory=dict)
+
+
+class BuildState(StrEnum):
+    """How far a build has spread over the nodes that are up."""
+
+    READY = "ready"
+    COPYING = "copying"
+    FAILED = "failed"
+    """The copies to a node keep failing. The leader goes on trying."""
+    MISSING = "missing"
+    """No node that has answered has it."""
+    KEPT = "kept"
+    """Some nodes lack it, and get no copy, because it is not current."""
+
+
+@dataclass(frozen=True, slots=True)
+class BuildView:
+    """A build. `nodes` have it. `lacking` are up, and are not known to have it.
+
+    `message` explains the states copying, failed and missing. `source` and `commit` are as a client has announced them.
+    """
+
+    image: str
+    state: BuildState
+    nodes: tuple[str, ...] = ()
+    lacking: tuple[str, ...] = ()
+    message: str = ""
+    source: str = ""
+    commit: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class BuildsView:
+    """The builds of a cluster. The `unreachable` nodes are down or have not answered, and may have any build."""
+
+    cluster: str
+    builds: tuple[BuildView, ...]
+    unreachable: tuple[str, ...] = ()
