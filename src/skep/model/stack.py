@@ -53,6 +53,7 @@ class ServiceOptions:
     database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
     domains: the names that its generated router serves, in lower-case ASCII. The router's labels are in its body.
     port, middlewares: the container's port that the router leads to, and the user's Traefik middlewares on the way.
+    compose: its file has `x-skep.compose`, and so was read by Compose's rules.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -79,6 +80,7 @@ class ServiceOptions:
     domains: tuple[str, ...] = ()
     port: int = 0
     middlewares: tuple[str, ...] = ()
+    compose: bool = False
 
     @property
     def is_dumped(self) -> bool:

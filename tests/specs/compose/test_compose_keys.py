@@ -115,7 +115,7 @@ def test_engine_keys_reach_the_workload_but_not_the_swarm() -> None:
     stack = read(web(*lines))
     (service,) = stack.contents.services
     assert service.body == read(web("ports: ['80:80']")).contents.services[0].body
-    assert [one.line for one in stack.warnings if "on a Swarm" in one.message] == list(range(4, 12))
+    assert [one.line for one in stack.warnings if "a Swarm" in one.message] == list(range(4, 12))
     spec = workload_of(service, "st", "")
     assert (spec.privileged, spec.shm_size, spec.pid_mode, spec.networks) == (True, 2**30, "host", ("bridge",))
     assert (spec.devices, spec.ports[0].host_ip) == ((Device("/dev/a", "/dev/b", "r"),), "127.0.0.1")

@@ -2,7 +2,8 @@
 
 The bodies must match Docker's exactly, even in their empty parts. Otherwise Swarm would restart all tasks when a user
 switches between the two tools. So this package reproduces Docker's quirks, and warns about them. With `--compose`, it
-follows the rules of Docker Compose instead. It does no I/O: the caller supplies files and variables (`host.py`).
+follows the rules of Docker Compose instead, as it does for an installation's file that asks for them
+(`compose_key.py`). It does no I/O: the caller supplies files and variables (`host.py`).
 
 Start at `reader.py`, which runs these steps:
 

@@ -48,6 +48,8 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
     a command of the service's own, a `restart` on another service, or the file's name.
     """
     services = project.section("services")
+    if report.has_compose_key:
+        return
     if report.as_compose:
         _warn_about_no_restart(services, awaited, report)
         return
@@ -63,7 +65,8 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
     if names:
         listed = shortened(", ".join(names), QUOTED_MAX)
         message = f"without `restart`, a service is started again even after exit code 0 ({listed})"
-        report.unlike_compose(services[names[0]].place, message, f"services.{names[0]}.restart")
+        warn = report.warn_occasionally if report.is_folder else report.unlike_compose  # the key would not change it
+        warn(services[names[0]].place, message, f"services.{names[0]}.restart")
 
 
 def _warn_about_no_restart(services: Section, awaited: Collection[str], report: Report) -> None:

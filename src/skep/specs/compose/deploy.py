@@ -96,7 +96,8 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
     if name in ("always", "unless-stopped"):
         return {"Condition": "any"}
     is_job = service.section("deploy").get("mode", "").endswith("-job")
-    if must_complete or (report.as_compose and not is_job):
+    follows_compose = bool(service.get("restart")) if report.has_compose_key else report.as_compose
+    if must_complete or (follows_compose and not is_job):
         return {"Condition": "none"}
     return None
 

@@ -12,7 +12,7 @@ from skep.model.json import Json, JsonObject
 from skep.model.stack import CREATED_SOURCES, UNSUPPORTED, StackService
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
-from skep.specs.compose.report import VALUES, Place, Report
+from skep.specs.compose.report import COMPOSE_KEY, VALUES, Place, Report
 from skep.specs.compose.shapes import Section
 from skep.specs.stack_service import workload_of
 
@@ -21,16 +21,17 @@ VALIDATION_COST = 20
 
 _DEVICE = {"source": "Source", "target": "Target", "permissions": "Permissions"}
 _PORT = {"target": "Target", "published": "Published", "protocol": "Protocol", "host_ip": "HostIP"}
-_TMPFS_OPTIONS = frozenset({"", "size", "mode", "ro", "rw", "noexec", "nosuid", "nodev"})
+TMPFS_OPTIONS = frozenset({"", "size", "mode", "ro", "rw", "noexec", "nosuid", "nodev"})
 """The options that a tmpfs mount can express or has by default."""
 
 
-def _tmpfs_options(entry: str) -> dict[str, str]:
+def tmpfs_options(entry: str) -> dict[str, str]:
+    """The options of an entry of `tmpfs`, by name."""
     return dict(option.partition("=")[::2] for option in entry.partition(":")[2].split(","))
 
 
 def _tmpfs(entry: str) -> Json:
-    options = _tmpfs_options(entry)
+    options = tmpfs_options(entry)
     size = scalars.size(options.get("size", "0"))
     mode = int(options.get("mode", "0"), 8)
     octal = f"0o{mode:o}" if mode else None
@@ -54,6 +55,10 @@ _KEYS: dict[str, tuple[str, Callable[[Any], Json], str]] = {
     "tmpfs": ("Mounts", lambda entries: [_tmpfs(one) for one in entries], "entries such as /run:size=64m,mode=755"),
 }
 """For each key: the workload field, the conversion, and the supported values."""
+_OPEN_PORT = (
+    "a Swarm ignores the address, and opens this port on every address of every node, also a public one. "
+    "Other services need no published port, so remove the entry"
+)
 _SWARM_ALTERNATIVES = {
     "network_mode": "attach an external network such as host",
     "privileged": "use cap_add",
@@ -70,7 +75,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         for key, (field, _, supported) in _KEYS.items()
         if service.get(key) and field not in fields
     }
-    if any(_tmpfs_options(entry).keys() - _TMPFS_OPTIONS for entry in service.get("tmpfs", ())):
+    if any(tmpfs_options(entry).keys() - TMPFS_OPTIONS for entry in service.get("tmpfs", ())):
         report.warn(service.at("tmpfs"), "on a plain Engine, options other than size, mode and ro are ignored")
     if service.get("restart") in ("no", "false"):
         fields["Restart"] = "none"
@@ -79,9 +84,8 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         )
     if bound := [port for port in service.get("ports", ()) if port.get("host_ip")]:
         for port in bound:
-            report.warn_on_swarm(
-                port.place, "on a Swarm, the host address is ignored and the port is open on all addresses"
-            )
+            advice = f", or add {COMPOSE_KEY}, which leaves out ports on loopback" if report.is_folder else ""
+            report.warn_on_swarm(port.place, _OPEN_PORT + advice)
         ports = [renamed(port, _PORT) for port in service["ports"]]
         if _is_valid("Ports", ports, service.at("ports"), report):
             fields["Ports"] = ports
@@ -113,6 +117,8 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
             value = None
         if value is not None and _is_valid(field, value, service.at(key), report):
             hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
+            if report.is_folder and key in ("shm_size", "tmpfs"):
+                hint += f", or add {COMPOSE_KEY}"
             report.warn_on_swarm(service.at(key), f"ignored on a Swarm; {hint}")
             yield field, value
         else:

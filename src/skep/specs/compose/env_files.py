@@ -81,7 +81,7 @@ def parse_literal(text: str, file: str, report: Report, *, is_secret: bool = Fal
             continue
         place = Place(file, number)
         if not name or name.split() != [name]:
-            hint = "" if report.as_compose or report.is_folder or is_secret else "; for Compose's syntax, use --compose"
+            hint = "" if report.as_compose or is_secret else f"; for Compose's syntax, use {report.compose_switch}"
             report.error(place, f"expected NAME=VALUE, without export and without spaces before the ={hint}")
             continue
         value = value.removesuffix("\r")

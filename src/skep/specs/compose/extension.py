@@ -16,7 +16,9 @@ def _labels(word: str) -> str:
     return word
 
 
-ON_FILE = {EXTENSION: record({"schedule": scalar(_labels), "backup": backups.STACK_BACKUP})}
+ON_FILE = {
+    EXTENSION: record({"schedule": scalar(_labels), "backup": backups.STACK_BACKUP, "compose": scalar(scalars.boolean)})
+}
 ON_SERVICE = {
     EXTENSION: record(
         {
@@ -49,6 +51,7 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
         backups=backups.policies(mounted, namespace),
         whiles=backups.whiles(mounted, namespace),
+        compose=namespace.report.has_compose_key,
     )
     options = dumps.with_commands(options, service, mounted, namespace)
     options = dumps.with_database(options, service, body, namespace)

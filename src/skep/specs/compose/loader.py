@@ -4,9 +4,9 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
-from functools import reduce
+from functools import cached_property, reduce
 
-from skep.specs.compose import schedules, sops
+from skep.specs.compose import compose_key, schedules, sops
 from skep.specs.compose.env_files import differences, parse_dotenv
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
@@ -51,6 +51,7 @@ class Loader:
         here = self._host.directory
         paths = [name if name == STDIN else posixpath.normpath(absolute(here, name)) for name in names]
         directory = posixpath.dirname(paths[0]) or here
+        self._select_rules(paths[0])
         sources = [Section(Place(), path=absolute(here, name)) for name in env_files]
         variables = self._variables(self._host.environment, directory, sources)
         if not self._profiles:
@@ -72,6 +73,16 @@ class Loader:
             self._report.differs(next(iter(used.values())), f".env sets {', '.join(used)}", "does not read .env")
         self._apply_profiles(project)
         return project
+
+    def _select_rules(self, path: str) -> None:
+        """Switch to Compose's rules if the stack's first file asks for them."""
+        if self._may_have_key and compose_key.has_key(self._files.text(path, Place()) or "", path, self._report):
+            self._report.as_compose = True
+            self._report.has_compose_key = True
+
+    @cached_property
+    def _may_have_key(self) -> bool:
+        return self._host.is_folder or self._host.in_installation()
 
     def _project_name(self, paths: Sequence[str], variables: Variables) -> str:
         """The name from COMPOSE_PROJECT_NAME, or else the last top-level `name` in the files.
@@ -132,6 +143,7 @@ class Loader:
         if len(scope.parents) > CHAIN_MAX:
             self._report.abort(place, f"includes may be nested at most {CHAIN_MAX} levels deep")
         document = self._document(path, place, scope) or Section(Place(self._files.name(path)))
+        compose_key.check_key(document, self._report, may_have_key=self._may_have_key)
         services = document.section("services")
         extended = {name: self._extended(services, name, path, scope, ()) for name in services}
         services.update(extended)

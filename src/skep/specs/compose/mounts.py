@@ -7,6 +7,7 @@ from skep.specs.compose import scalars
 from skep.specs.compose.bodies import Namespace, is_external, omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place
 from skep.specs.compose.shapes import Context, Section, choice, either, ignored, record, scalar, text
+from skep.specs.compose.short_syntax import file_mode
 from skep.specs.compose.yaml_tree import Node
 
 PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
@@ -19,6 +20,11 @@ _HOST_PATH = re.compile(r"[./~]|[a-zA-Z]:|\\\\")
 _NO_RELABELING = "mounts are not relabeled for SELinux"
 _NOT_SENT = ignored("docker stack deploy does not send it either")
 
+
+def _tmpfs_mode(node: Node, place: Place, context: Context) -> object:
+    return (file_mode if context.report.has_compose_key else _NOT_SENT)(node, place, context)
+
+
 _FIELDS = {
     "type": "Type",
     "source": "Source",
@@ -28,7 +34,7 @@ _FIELDS = {
 }
 _OPTIONS = {
     "bind": ("BindOptions", {"propagation": "Propagation"}),
-    "tmpfs": ("TmpfsOptions", {"size": "SizeBytes"}),
+    "tmpfs": ("TmpfsOptions", {"size": "SizeBytes", "mode": "Mode"}),
     "image": ("ImageOptions", {"subpath": "Subpath"}),
 }
 _LONG = record(
@@ -48,7 +54,7 @@ _LONG = record(
             lenient=True,
         ),
         "volume": record({"nocopy": scalar(scalars.boolean), "subpath": text, "labels": _NOT_SENT}, lenient=True),
-        "tmpfs": record({"size": scalar(scalars.size), "mode": _NOT_SENT}, lenient=True),
+        "tmpfs": record({"size": scalar(scalars.size), "mode": _tmpfs_mode}, lenient=True),
         "image": record({"subpath": text}),
     },
     required=("type",),
@@ -92,7 +98,10 @@ def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: C
     if not bind.get("create_host_path", is_short or "bind" in mount):
         return
     is_missing = is_local and not context.exists(mount["source"])
-    if report.as_compose:
+    if report.is_folder or report.has_compose_key:  # no rules make a Swarm create it
+        if "create_host_path" in bind:
+            report.warn(mount.place, "the source must exist on the node, because it is not created")
+    elif report.as_compose:
         mount["create"] = True
         if is_missing:
             report.warn_on_swarm(mount.place, "the source is missing, and a Swarm does not create it on its nodes")
@@ -123,7 +132,7 @@ def _short(node: Node, place: Place, context: Context) -> Section:
         elif option in PROPAGATIONS:
             mount["bind"] = Section(place, propagation=option)
         elif option in ("z", "Z"):
-            context.report.warn(place, f"the option {option} is ignored: {_NO_RELABELING}")
+            context.report.warn_of_harmless(place, f"the option {option} is ignored: {_NO_RELABELING}")
         else:
             context.report.warn(place, "options other than ro, rw, nocopy and a propagation mode are ignored")
     return mount

@@ -8,7 +8,7 @@ from skep.specs.compose import sops
 from skep.specs.compose.bodies import Namespace, is_external, omit_none, renamed
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import OBJECT_KINDS
-from skep.specs.compose.report import Report
+from skep.specs.compose.report import COMPOSE_KEY, Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
 DATA_NAME_MAX = 64
@@ -24,7 +24,7 @@ def check_definitions(namespace: Namespace) -> None:
     for kind in OBJECT_KINDS:
         for key, definition in namespace.project.section(kind).items():
             if (kind, key) not in namespace.used and (kind not in _SOURCES or is_external(definition)):
-                report.warn(definition.place, "ignored: no service uses it")
+                report.warn_of_harmless(definition.place, "ignored: no service uses it")
             elif is_external(definition):
                 for setting in sorted(definition.places.keys() - {"name", "external", EXTENSION}):
                     report.warn(definition.at(setting), "ignored: an external object is used as it is")
@@ -40,9 +40,8 @@ def networks(namespace: Namespace) -> tuple[JsonObject, ...]:
         if is_external(network):
             continue
         if network.get("driver") == "bridge":
-            namespace.report.warn_on_swarm(
-                network.at("driver"), "on a Swarm, services can't use a bridge; remove this line"
-            )
+            advice = f"remove this line, or add {COMPOSE_KEY}" if namespace.report.is_folder else "remove this line"
+            namespace.report.warn_on_swarm(network.at("driver"), f"on a Swarm, services can't use a bridge; {advice}")
         name = namespace.name(key, network)
         bodies[name] = {
             "Name": name,

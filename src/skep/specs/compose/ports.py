@@ -7,7 +7,7 @@ from skep.model.json import JsonObject
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place, Report
-from skep.specs.compose.shapes import Context, Section, choice, either, ignored, list_of, record, scalar, text
+from skep.specs.compose.shapes import Context, Section, choice, either, list_of, needless, record, scalar, text
 from skep.specs.compose.yaml_tree import Node
 
 PROTOCOLS = ("tcp", "udp", "sctp")
@@ -98,8 +98,8 @@ _LONG = record(
         "protocol": choice(*PROTOCOLS, checked_by_engine=True),
         "mode": choice("ingress", "host", checked_by_engine=True),
         "host_ip": scalar(_host_ip),
-        "name": ignored("it only documents the port"),
-        "app_protocol": ignored("it only documents the port"),
+        "name": needless("it only documents the port"),
+        "app_protocol": needless("it only documents the port"),
     }
 )
 

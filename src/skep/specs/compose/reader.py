@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
-from skep.specs.compose import backups, compose_behaviour, objects, schedules
+from skep.specs.compose import backups, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.host import Files, Host
@@ -121,6 +121,8 @@ def read_stack(
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
     backups.complete_schedules(namespace)
+    if report.has_compose_key:
+        compose_key.adapt_to_swarm(project, report)
     compose_behaviour.apply_host_names(project, report)
     schedules.take_over_labels(project, report)
     depends_on = dependencies(project, report)
@@ -142,6 +144,8 @@ def read_stack(
         backups.policy_of_stack(namespace),
     )
     report.check()
+    if report.has_compose_key:
+        production.warn_about_gaps(contents, project, report)
     return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only), report.occasional)
 
 

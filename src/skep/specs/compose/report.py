@@ -3,13 +3,16 @@
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import NamedTuple, NoReturn, TypeVar
 
 from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
 
 T = TypeVar("T")
 
+COMPOSE_KEY = "`x-skep: {compose: true}`"
 FAULTS_MAX = 200
+LISTED_LINES_MAX = 8
 QUOTED_MAX = 200
 SUGGESTION_WORK_MAX = 1_000_000
 """Pairs of characters to compare in search of similar names. Enough for a hundred misspelled keys."""
@@ -63,6 +66,7 @@ class Report:
     """The errors and warnings about one stack.
 
     as_compose: the files are read by the rules of Docker Compose, instead of those of `docker stack deploy`.
+    has_compose_key: the stack has chosen those rules with `x-skep.compose`, and is adapted to a Swarm.
     is_folder: as in `Host`. Such a reading has no flags and no environment.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
@@ -70,6 +74,7 @@ class Report:
 
     def __init__(self, *, as_compose: bool = False, is_folder: bool = False) -> None:
         self.as_compose = as_compose
+        self.has_compose_key = False
         self.is_folder = is_folder
         self.occasional: dict[Fault, str] = {}
         self._other_reading: Report | None = None
@@ -78,6 +83,11 @@ class Report:
         self.swarm_only: set[Fault] = set()
         self._used: Counter[Limit] = Counter()
         self._suggestion_work = 0
+
+    @property
+    def compose_switch(self) -> str:
+        """The way to select Compose's rules, for messages."""
+        return COMPOSE_KEY if self.is_folder else "--compose"
 
     def error(self, place: Place, message: str) -> None:
         """Record an error. Reading continues, to find the others."""
@@ -88,6 +98,11 @@ class Report:
     def warn(self, place: Place, message: str) -> None:
         """Record a warning."""
         self._warnings[place.fault(message)] = None
+
+    def warn_of_harmless(self, place: Place, message: str) -> None:
+        """Record a warning about a line that can stay. A file that was written for Compose gets none."""
+        if not self.has_compose_key:
+            self.warn(place, message)
 
     def warn_on_swarm(self, place: Place, message: str) -> None:
         """Record a warning that does not apply to a plain Engine."""
@@ -112,7 +127,7 @@ class Report:
     def unlike_compose(self, place: Place, skep_does: str, subject: str = "") -> None:
         """Warn that Compose reads the same text differently. `subject` is the affected path, if not that of `place`."""
         if not self.as_compose:
-            message = skep_does if self.is_folder else f"{skep_does}; use --compose to read the file as Compose does"
+            message = f"{skep_does}; use {self.compose_switch} to read the file as Compose does"
             self.warn_occasionally(place, message, subject or place.path)
 
     def warn_occasionally(self, place: Place, message: str, subject: str) -> None:
@@ -153,8 +168,30 @@ class Report:
             raise InvalidError(_by_line(self._errors))
 
     def warnings(self) -> tuple[Fault, ...]:
-        """The warnings, ordered by file and line."""
-        return _by_line(self._warnings)
+        """The warnings, ordered by file and line. In a file that was written for Compose, equal ones are joined."""
+        warnings = _by_line(self._warnings)
+        return _joined(warnings) if self.has_compose_key else warnings
+
+
+def _joined(faults: Iterable[Fault]) -> tuple[Fault, ...]:
+    """The first fault with each message in each file. It names the lines of the others."""
+    groups: dict[tuple[str, str], list[Fault]] = {}
+    for fault in faults:
+        groups.setdefault((fault.file, fault.message), []).append(fault)
+    return tuple(_with_others(first, others) for first, *others in groups.values())
+
+
+def _with_others(first: Fault, others: Collection[Fault]) -> Fault:
+    if not others:
+        return first
+    lines = sorted({other.line for other in others} - {first.line})
+    if not lines:  # an anchor gives several services one line
+        also = ", ".join(other.path for other in others)
+    elif len(lines) > LISTED_LINES_MAX:
+        also = f"{len(lines)} more lines, up to line {lines[-1]}"
+    else:
+        also = f"line{'s' if len(lines) > 1 else ''} {', '.join(map(str, lines))}"
+    return replace(first, message=f"{first.message} (also {also})")
 
 
 def _by_line(faults: Iterable[Fault]) -> tuple[Fault, ...]:

@@ -14,6 +14,7 @@ from skep.specs.compose.shapes import (
     list_of,
     literal_text,
     named,
+    needless,
     pairs,
     path,
     record,
@@ -126,7 +127,7 @@ _DEPENDENCY = record(
     {
         "condition": choice("service_started", "service_healthy", "service_completed_successfully"),
         "required": _BOOLEAN,
-        "restart": ignored("a service is not restarted when its dependency changes"),
+        "restart": needless("a service is not restarted when its dependency changes"),
     }
 )
 
@@ -196,11 +197,9 @@ _ENGINE_KEYS: dict[str, Shape] = {
 _IGNORED_KEYS = _all_ignored(
     {
         "build": "skep does not build images; build and push the image first",
-        "expose": "services on the same network can reach all of each other's ports",
         "external_links": "services on the same network reach each other by name or by network alias",
         "oom_score_adj": "docker stack deploy does not send it either",
         "platform": "each node pulls the image for its own platform",
-        "pull_policy pull_refresh_after": "use --resolve-image to control when a tag is looked up",
         "attach develop models provider post_start pre_stop use_api_socket": "only Docker Compose supports it",
         "blkio_config cpu_count cpu_percent cpu_rt_period cpu_rt_runtime cpu_shares cpuset "
         "mem_swappiness memswap_limit oom_kill_disable": "only the limits of deploy.resources are supported",
@@ -208,6 +207,22 @@ _IGNORED_KEYS = _all_ignored(
         "runtime storage_opt userns_mode uts": "services have no such setting",
     }
 )
+
+
+def _pull_policy(node: Node, place: Place, context: Context) -> None:
+    is_folder = context.report.is_folder
+    way = (
+        "`skep install --pull` looks tags up again"
+        if is_folder
+        else "use --resolve-image to control when a tag is looked up"
+    )
+    context.report.warn(place, f"ignored: {way}")
+
+
+_IGNORED_KEYS |= {
+    "expose": needless("services on the same network can reach all of each other's ports"),
+    **dict.fromkeys(("pull_policy", "pull_refresh_after"), _pull_policy),
+}
 _REFUSED_KEYS = {  # Ignoring these would put data in the wrong place.
     "volume_driver": refused("set driver on a volume in the top-level volumes"),
     "volumes_from": refused("define a volume in the top-level volumes and mount it in both services"),

@@ -12,8 +12,8 @@ from skep.specs.compose.shapes import Section
 from skep.specs.compose.variables import Variables
 
 _CHOICES = {
-    "environment": "use --compose to read it as Compose does, or give the file `format: raw` to keep it",
-    "labels": "use --compose to read it as Compose does",
+    "environment": "to read it as Compose does, or give the file `format: raw` to keep it",
+    "labels": "to read it as Compose does",
 }
 
 
@@ -77,8 +77,8 @@ class ServiceFiles:
                 theirs = self.report.in_compose(place, parse_dotenv, text, file, known, found)
                 for name, reason, line in differences(entries, theirs):
                     if name not in written and is_enabled:
-                        choice = "" if self.report.is_folder else f"; {_CHOICES[key]}"
-                        self.report.warn(line, f"{reason}, as in docker stack deploy{choice}")
+                        choice = f"use {self.report.compose_switch} {_CHOICES[key]}"
+                        self.report.warn(line, f"{reason}, as in docker stack deploy; {choice}")
             for name, value, line in entries:
                 if name not in written:
                     result.put(name, value, line)

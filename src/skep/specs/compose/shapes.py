@@ -198,6 +198,11 @@ def ignored(reason: str) -> Shape:
     return lambda node, place, context: context.report.warn(place, f"ignored: {reason}")
 
 
+def needless(reason: str) -> Shape:
+    """A key that has no effect, and that no service misses."""
+    return lambda node, place, context: context.report.warn_of_harmless(place, f"ignored: {reason}")
+
+
 def refused(fix: str) -> Shape:
     """A key that is not supported and not safe to ignore."""
     return lambda node, place, context: context.report.error(place, f"is not supported; {fix}")

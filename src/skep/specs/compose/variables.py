@@ -124,7 +124,7 @@ class Variables:
             yield value
         if stray:
             self.report.error(
-                place, _INVALID + ("" if self.report.as_compose or self.report.is_folder else ", or use --compose")
+                place, _INVALID + ("" if self.report.as_compose else f", or use {self.report.compose_switch}")
             )
         yield None if stray else text[position:]
 

@@ -1,0 +1,110 @@
+"""Implements `x-skep: {compose: true}`, with which an installation runs a file that was written for Docker Compose.
+
+The key selects Compose's rules for reading, as `--compose` does. Unlike that flag, it also adapts the project to a
+Swarm: a missing `restart` still restarts, and the keys that a Swarm ignores become ones that it knows.
+"""
+
+from contextlib import suppress
+from ipaddress import ip_address
+
+from skep.specs.compose import scalars
+from skep.specs.compose.engine_only import TMPFS_OPTIONS, tmpfs_options
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.yaml_tree import Node, parse
+
+_SHARED_MEMORY = "/dev/shm"
+_LEFT_OUT = (
+    "left out, because a Swarm would open this port on every address. Other services still reach it by name. "
+    "For visitors, give the service `x-skep: {domain: NAME, port: PORT}`"
+)
+_OTHER_ADDRESS = (
+    "a Swarm cannot keep a port to one address, and would open it on every address of every node. "
+    "Remove the entry, or remove the address if everybody may reach the port"
+)
+
+
+def has_key(text: str, file: str, report: Report) -> bool:
+    """Whether a stack file sets the key. This is decided first, since it changes how variables are read."""
+    if EXTENSION not in text or "compose" not in text:
+        return False
+    for root in report.in_compose(Place(), lambda *given: [parse(*given)], text, file):
+        node = _child(_child(root, EXTENSION), "compose")
+        if node and isinstance(node.value, str):
+            with suppress(ValueError):
+                return scalars.boolean(node.value)
+    return False
+
+
+def _child(node: Node | None, key: str) -> Node | None:
+    return node.value.get(key) if node and isinstance(node.value, dict) else None
+
+
+def check_key(document: Section, report: Report, *, may_have_key: bool) -> None:
+    """Refuse a key that has not selected the rules by which this file was read."""
+    settings = document.section(EXTENSION)
+    if settings.get("compose", report.has_compose_key) == report.has_compose_key:
+        return
+    if may_have_key:
+        message = "covers the whole stack; write it in the stack's first file, without a variable"
+    else:
+        message = "applies only in an installation's folder; elsewhere, remove it and use --compose"
+    report.error(settings.at("compose"), message)
+
+
+def adapt_to_swarm(project: Section, report: Report) -> None:
+    """Rewrite the settings that a Swarm would ignore or refuse, in place."""
+    for network in project.section("networks").values():
+        if network.get("driver") == "bridge":
+            del network["driver"]
+    for service in project.section("services").values():
+        if "ports" in service:
+            service["ports"] = [port for port in service["ports"] if _is_published(port, report)]
+        if mounts := _memory_mounts(service, report):
+            service["volumes"] = [*service.get("volumes", ()), *mounts]
+
+
+def _is_published(port: Section, report: Report) -> bool:
+    """Whether a port is meant for every address. Reports any other."""
+    if not port.get("host_ip"):
+        return True
+    if ip_address(port["host_ip"]).is_loopback:
+        report.warn(port.place, _LEFT_OUT)
+    else:
+        report.error(port.place, _OTHER_ADDRESS)
+    return False
+
+
+def _memory_mounts(service: Section, report: Report) -> list[Section]:
+    """Take `tmpfs` and `shm_size` out of a service, and return their mounts. An entry of `volumes` wins over both."""
+    entries = [(entry, service.at("tmpfs")) for entry in service.pop("tmpfs", ())]
+    if size := service.pop("shm_size", ""):
+        entries.append((f"{_SHARED_MEMORY}:size={size}", service.at("shm_size")))
+    taken = {mount.get("target", "").rstrip("/") for mount in service.get("volumes", ())}
+    mounts = []
+    for entry, place in entries:
+        try:
+            mount = _tmpfs_mount(entry, place, report)
+        except ValueError:
+            report.error(place, "needs a size such as 256m, and for tmpfs a form such as /run:size=64m,mode=755")
+            continue
+        if mount["target"].rstrip("/") in taken:
+            report.warn(place, "ignored: another mount has the same target")
+            continue
+        taken.add(mount["target"].rstrip("/"))
+        mounts.append(mount)
+    return mounts
+
+
+def _tmpfs_mount(entry: str, place: Place, report: Report) -> Section:
+    """The mount for `PATH[:OPTIONS]`. Raises ValueError."""
+    target = entry.partition(":")[0]
+    options = tmpfs_options(entry)
+    size = scalars.size(options.get("size", "0"))
+    mode = int(options.get("mode", "0"), 8)
+    if not target.startswith("/") or size < 0 or not 0 <= mode <= 0o7777:
+        raise ValueError(entry)
+    if options.keys() - TMPFS_OPTIONS:
+        report.warn(place, "options other than size, mode and ro are ignored: root owns it, and it runs no programs")
+    settings = Section(place, size=size, mode=mode)
+    return Section(place, type="tmpfs", target=target, read_only="ro" in options, tmpfs=settings)

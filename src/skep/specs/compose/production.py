@@ -1,0 +1,32 @@
+"""Names what a file that was written for Compose lacks in production: a backup, and dumps of its databases."""
+
+from skep.model.database_images import server_in
+from skep.model.databases import RECIPES
+from skep.model.errors import shortened
+from skep.model.json import list_at, object_at, value_at
+from skep.model.stack import StackContents, StackService
+from skep.specs.compose.report import QUOTED_MAX, Report
+from skep.specs.compose.shapes import EXTENSION, Section
+
+
+def warn_about_gaps(contents: StackContents, project: Section, report: Report) -> None:
+    """Warn of the data that no backup has, and of the databases that a backup must stop."""
+    unsaved = [service.name for service in contents.services if _unsaved_volumes(service)]
+    if unsaved and contents.backup is None:
+        names = shortened(", ".join(unsaved), QUOTED_MAX)
+        advice = "Add `backup: REPOSITORY` here, as in docs/data.md"
+        report.warn(project.at(EXTENSION), f"the data of {names} has no backup. {advice}")
+    for service in contents.services:
+        server = server_in(str(value_at(service.body, "TaskTemplate", "ContainerSpec", "Image")))
+        if server and service.name in unsaved and not service.options.is_dumped:
+            keys = f"`x-skep: {{database: {server}}}`" if server in RECIPES else "`dump` and `load` in its `x-skep`"
+            message = f"a backup stops this database to copy its files. For a dump while it runs, add {keys}"
+            report.warn(project.section("services").at(service.name), message)
+
+
+def _unsaved_volumes(service: StackService) -> set[str]:
+    """The named volumes that a service writes, without those that are disposable or have a policy of their own."""
+    mounts = map(object_at, list_at(service.body, "TaskTemplate", "ContainerSpec", "Mounts"))
+    written = (mount for mount in mounts if mount.get("Type") == "volume" and not mount.get("ReadOnly"))
+    volumes = {str(mount["Source"]) for mount in written if mount.get("Source")}
+    return volumes.difference(service.options.disposable, dict(service.options.backups))
