@@ -38,7 +38,8 @@ def test_the_sample_of_each_format_opens(number: int) -> None:
         ("192.0.2.12", "worker", "workers", SshTarget("192.0.2.12", "root")),
     ]
     secrets = Secrets.unlock(folder, {"XDG_CONFIG_HOME": str(SAMPLES)})
-    assert (secrets.names(), secrets.get("password")) == (["password", STORE_KEY], b"new")
+    names = [name for name in secrets.names() if not name.endswith("@env")]
+    assert (names, secrets.get("password")) == (["password", STORE_KEY], b"new")
     assert [secrets.decrypt(path) for path in previous_files(folder, "password")] == [b"old"]
     assert read_settings(folder, secrets).server_files("192.0.2.11", is_shared=True).files
     assert len(read_stacks(folder, secrets)) == 1
@@ -91,7 +92,7 @@ def test_a_damaged_marker_is_not_a_missing_one(folder: Folder, text: str) -> Non
 
 
 def test_a_newer_format_is_refused(folder: Folder) -> None:
-    edit(folder.path / MARKER_FILE, f'"format": {FORMAT}', f'"format": {FORMAT + 1}')
+    edit(folder.path / MARKER_FILE, f'"format": {folder.marker.format}', f'"format": {FORMAT + 1}')
     with pytest.raises(RefusedError, match="upgrade skep"):
         Folder.open(folder.path)
 

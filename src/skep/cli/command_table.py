@@ -589,6 +589,16 @@ COMMANDS = (
         [SECRET, switch("previous", "--previous", help="Print the last replaced or removed value."), SECRETS_FOLDER],
         client=False,
     ),
+    Command(
+        "secret encrypt-env",
+        "secrets:encrypt_env",
+        [
+            argument("stack", metavar="STACK"),
+            switch("replace", "--replace", help="Overwrite the stack's secret, and keep its previous file."),
+            SECRETS_FOLDER,
+        ],
+        client=False,
+    ),
     Command("secret ls", "secrets:ls", [SECRETS_FOLDER, OUTPUT], client=False),
     Command("secret rm", "secrets:rm", [SECRET, SECRETS_FOLDER], client=False),
     Command(

@@ -13,6 +13,7 @@ from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
 from skep.installation.marker import find_marker
 from skep.model.errors import Fault, InvalidError
+from skep.model.folder import STACKS
 from skep.model.spec import StackSpec
 from skep.model.user_text import decode
 from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host
@@ -55,6 +56,7 @@ def load_stack(
             os.path.exists,
             lambda path: _secret(files[0], path),
             lambda: bool(find_marker(Path()) or find_marker(Path(files[0]).parent)),
+            env_secret=lambda path: _env_secret(files[0], path),
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
     except OSError as error:
@@ -73,6 +75,14 @@ def _secret(stack_file: str, path: str) -> bytes | None:
     from skep.installation.stack_files import secret_for  # noqa: PLC0415 - the age library
 
     return secret_for(stack_file, path)
+
+
+def _env_secret(stack_file: str, path: str) -> str | None:
+    if Path(os.path.realpath(Path(path).parent)).parent.name != STACKS:
+        return None
+    from skep.installation.stack_files import env_secret_for  # noqa: PLC0415 - the age library
+
+    return env_secret_for(stack_file, path)
 
 
 def rendered(stack: Stack) -> Mapping[str, Any]:

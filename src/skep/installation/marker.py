@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from skep.model.errors import Fault, InvalidError, RefusedError
-from skep.model.folder import FORMAT, KIND, MACHINES_FILE, MARKER_FILE
+from skep.model.folder import FIRST_FORMAT, FORMAT, KIND, MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.system.files import unreadable
 
@@ -36,6 +36,7 @@ class Marker:
     change: random for each serial, which two copies of the folder may reach apart.
     controller: the servers' controller name, which an adopted server brings along.
     hosts: the `ssh://` logins by address, so that a host is still found once machines.yaml has dropped it.
+    format: the oldest format that describes the folder.
     """
 
     id: str
@@ -46,9 +47,10 @@ class Marker:
     change: str = ""
     controller: str = "skep"
     hosts: Mapping[str, str] = field(default_factory=dict)
+    format: int = FIRST_FORMAT
 
     def encode(self) -> bytes:
-        return json.dumps({"kind": KIND, "format": FORMAT, **asdict(self)}, indent=2).encode() + b"\n"
+        return json.dumps({"kind": KIND, "format": self.format, **asdict(self)}, indent=2).encode() + b"\n"
 
 
 def find_marker(start: Path) -> tuple[Path, Marker] | None:
@@ -116,7 +118,7 @@ def _marker(fields: dict[str, object], path: Path) -> Marker:
     hosts = fields.get("hosts")
     if wrong or not isinstance(hosts, dict):
         raise damaged(path, ", ".join(sorted(wrong)) or "hosts")
-    return Marker(**texts, serial=numbers["serial"], hosts=hosts)
+    return Marker(**texts, serial=numbers["serial"], hosts=hosts, format=numbers["format"])
 
 
 def damaged(path: Path, fields: str) -> InvalidError:

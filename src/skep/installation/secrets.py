@@ -1,5 +1,6 @@
 """An installation's secrets, which are age files in its folder, and their key, which is outside it."""
 
+import dataclasses
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -9,17 +10,20 @@ from pathlib import Path
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.marker import Marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
-from skep.model.folder import STORE_KEY, SUFFIX
+from skep.model.folder import ENV_SECRET, ENV_SECRET_FORMAT, STORE_KEY, SUFFIX
 from skep.model.user_text import decode
 from skep.source.age_key import KEY_PATTERN, AgeKey
 from skep.system.files import lock_folder, unreadable, write_atomically
 
 STORE_KEY_BYTES = 32
 
+VALUE_BYTES_MAX = 500 * 1024 - 1
+"""The largest secret that a Swarm accepts."""
+
 KEY_VARIABLE = "SKEP_AGE_KEY"
 KEY_FILE_VARIABLE = "SKEP_AGE_KEY_FILE"
 
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,63}}(?:{ENV_SECRET})?")
 
 
 def key_path(marker: Marker, environ: Mapping[str, str]) -> Path:
@@ -115,6 +119,8 @@ class Secrets:
         """Store the exact value. Returns the new place of the previous file, if there was one."""
         with self._changing(name) as path:
             self.check_name(name, replace=replace)
+            if name.endswith(ENV_SECRET) and self.folder.marker.format < ENV_SECRET_FORMAT:
+                self.folder.save_marker(dataclasses.replace(self.folder.marker, format=ENV_SECRET_FORMAT))
             kept = self._keep(name) if path.exists() else None
             write_atomically(path, self.key.encrypt(value), sync=True, mode=PUBLIC_MODE)
         return kept

@@ -9,7 +9,7 @@ from pathlib import Path
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, did_you_mean
-from skep.model.folder import SUFFIX
+from skep.model.folder import SUFFIX, env_secret_file
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
 from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder
@@ -23,7 +23,7 @@ def read_stacks(
 
     `repositories` are the names that backup policies may use. None leaves that check to the server.
     """
-    stacks, unreadable = read_folder(_files(folder, secrets), folder.marker.name)
+    stacks, unreadable = read_folder(folder_files(folder, secrets), folder.marker.name)
     faults = [fault for found in unreadable.values() for fault in found]
     if repositories is not None:
         faults += (fault for stack in stacks for fault in _repository_faults(stack, repositories))
@@ -44,10 +44,11 @@ def setup_of(folder: Folder, secrets: Secrets) -> dict[str, str]:
 
     They equal `Commit.setup` of a commit with the same machines and settings.
     """
-    return setup_digests(_files(folder, secrets))
+    return setup_digests(folder_files(folder, secrets))
 
 
-def _files(folder: Folder, secrets: Secrets) -> FolderFiles:
+def folder_files(folder: Folder, secrets: Secrets) -> FolderFiles:
+    """The folder's content, for the reader of stacks."""
     return FolderFiles(
         partial(_read, folder),
         lambda place: [path.name for path in (folder.path / place).iterdir()],
@@ -75,8 +76,22 @@ def secret_for(stack_file: str, path: str) -> bytes | None:
 
     The installation is the one around the working directory, or else around the stack file.
     """
-    folder = Folder.find(Path()) or Folder.find(Path(stack_file).parent)
+    folder = _folder_for(stack_file)
     return _secret(folder, Path(path), None) if folder else None
+
+
+def env_secret_for(stack_file: str, path: str) -> str | None:
+    """The Compose reader's `Host.env_secret` for a command. The installation is as in `secret_for`."""
+    folder = _folder_for(stack_file)
+    place = _real(Path(path).parent) / Path(path).name
+    if not folder or not place.is_relative_to(folder.path):
+        return None
+    file = env_secret_file(place.relative_to(folder.path).as_posix())
+    return str(folder.path / file) if file and os.path.lexists(folder.path / file) else None
+
+
+def _folder_for(stack_file: str) -> Folder | None:
+    return Folder.find(Path()) or Folder.find(Path(stack_file).parent)
 
 
 def _secret(folder: Folder, path: Path, secrets: Secrets | None) -> bytes | None:

@@ -8,11 +8,27 @@ SECRETS = "secrets"
 SUFFIX = ".age"
 """The suffix of a secret's file."""
 
+ENV_FILE = ".env"
+ENV_SECRET = "@env"
+"""The secret `shop@env` stands in for `stacks/shop/.env`. No other secret has an `@`, so none is mistaken for one."""
+
 STORE_KEY = "skep-store-key"
 """The secret that encrypts the servers' store. Only `skep init` makes it."""
 
 KIND = "skep-installation"
 """Tells the marker from another program's file of that name."""
 
-FORMAT = 1
-"""The format version of the folder. Raise it if an older skep would misread it, or drop a new field of the marker."""
+FORMAT = 2
+"""The newest format of a folder. Raise it if an older skep would misread it, or drop a new field of the marker."""
+
+FIRST_FORMAT = 1
+ENV_SECRET_FORMAT = 2
+"""A folder gets this format with its first encrypted `.env`. An older skep would deploy the variables' defaults."""
+
+
+def env_secret_file(path: str) -> str | None:
+    """The secret's file that may stand in for a stack's `.env`, or None. Both paths are relative to the folder."""
+    match path.split("/"):
+        case [top, stack, name] if (top, name) == (STACKS, ENV_FILE):
+            return f"{SECRETS}/{stack}{ENV_SECRET}{SUFFIX}"
+    return None

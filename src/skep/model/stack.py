@@ -53,6 +53,7 @@ class ServiceOptions:
     database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
     domains: the names that its generated router serves, in lower-case ASCII. The router's labels are in its body.
     port, middlewares: the container's port that the router leads to, and the user's Traefik middlewares on the way.
+    hidden: the texts in its commands and labels that come from an encrypted `.env`. They are hidden like variables.
     compose: its file has `x-skep.compose`, and so was read by Compose's rules.
 
     The other fields are those of `WorkloadSpec`.
@@ -80,6 +81,7 @@ class ServiceOptions:
     domains: tuple[str, ...] = ()
     port: int = 0
     middlewares: tuple[str, ...] = ()
+    hidden: tuple[str, ...] = field(default=(), repr=False)
     compose: bool = False
 
     @property

@@ -171,6 +171,7 @@ def _of_workload(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
     yield from (label for label in labels if looks_secret(*label))
     if spec.stack:
         yield from spec.stack.options.commands.items()
+        yield from (("secret", text) for text in spec.stack.options.hidden)
     health_test = spec.health_check.test[1:] if spec.health_check else ()
     for words in ((*spec.command, *spec.args), health_test):
         if looks_secret("", " ".join(words)):
@@ -202,6 +203,7 @@ def _of_stack(spec: StackSpec) -> SpecValues:
         variables = list_at(service.body, "TaskTemplate", "ContainerSpec", "Env")
         named += (str(variable).partition("=")[::2] for variable in variables)
         named += service.options.commands.items()
+        named += (("secret", text) for text in service.options.hidden)
         public += (str(service.body.get("Name")), *_programs(service.options.commands))
     return SpecValues(named, public)
 

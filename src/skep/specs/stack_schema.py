@@ -82,6 +82,7 @@ class OptionsPart(Properties):
     domains: tuple[Annotated[str, validated_by(domain_fault)], ...] = ()
     port: Annotated[int, msgspec.Meta(ge=1, le=65535)] = 0
     middlewares: tuple[Annotated[str, validated_by(middleware_fault)], ...] = ()
+    hidden: tuple[str, ...] = ()
     compose: bool = False
 
     @classmethod

@@ -1,5 +1,6 @@
 """The `secret` commands, which manage the encrypted files of an installation. They call no server."""
 
+import codecs
 import os
 import select
 import sys
@@ -9,11 +10,9 @@ import tty
 from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, printing, say, show
 from skep.installation.folder import Folder, display_path
-from skep.installation.secrets import STORE_KEY_BYTES, Secrets, previous_files, secret_names
-from skep.model.folder import STORE_KEY
-
-VALUE_BYTES_MAX = 500 * 1024 - 1
-"""The largest secret that a Swarm accepts."""
+from skep.installation.secrets import STORE_KEY_BYTES, VALUE_BYTES_MAX, Secrets, previous_files, secret_names
+from skep.model.folder import ENV_FILE, ENV_SECRET, MARKER_FILE, STORE_KEY
+from skep.model.user_text import decode
 
 PROMPT_BYTES_MAX = 1023
 """The length at which a terminal may silently cut a line: this on macOS, and 4095 bytes on Linux."""
@@ -27,7 +26,8 @@ _PROTECTED = f"{STORE_KEY} must stay as it is: no other key opens the servers' s
 def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: bool, raw: bool) -> None:
     """Encrypt a value from standard input or a prompt.
 
-    A single line of text loses its line end, so `echo` adds nothing to a password. Other values are stored exactly.
+    A single line of text loses its line end and byte order mark, so `echo` adds nothing to a password.
+    Other values are stored exactly.
     The hosts get the value with the next `skep install`. With a [source], push a stack's secret instead.
 
     \b
@@ -47,10 +47,46 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
     value = _read_value(name, raw=raw or name == STORE_KEY)
     if name == STORE_KEY and len(value) < STORE_KEY_BYTES:
         raise CommandError(f"the key of a store has at least {STORE_KEY_BYTES} bytes")
+    marker = secrets.folder.marker
     kept = secrets.put(name, value, replace=replace)
     say(
         f"Wrote {display_path(secrets.path(name))}.", *([f"The previous file is {display_path(kept)}."] if kept else [])
     )
+    _announce_format(secrets.folder, marker.format)
+
+
+def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
+    """Encrypt a stack's .env as the secret STACK@env, and remove the plain file.
+
+    The stack reads the secret exactly as it read the file. skep first checks that no stack gets other values.
+    To change a value, write the file again with `skep secret get`, edit it, and pass --replace.
+
+    \b
+    Examples:
+      skep secret encrypt-env shop
+      skep secret get shop@env > stacks/shop/.env
+      skep secret encrypt-env shop --replace
+    """
+    from skep.installation import env_encryption  # noqa: PLC0415 - the reader of stacks
+
+    secrets = Secrets.unlock(Folder.open(path))
+    folder = secrets.folder
+    marker = folder.marker
+    kept = env_encryption.encrypt_env(secrets, stack, replace=replace)
+    plain = display_path(folder.stacks_path / stack / ENV_FILE)
+    say(f"Wrote {display_path(secrets.path(stack + ENV_SECRET))}, and removed {plain}.")
+    if kept:
+        say(f"The previous file is {display_path(kept)}. The next install or push deploys the changed values.")
+    else:
+        say("All stacks keep their values, so nothing restarts.")
+    say(f"If {plain} was ever committed, git's history still has it: change its passwords.")
+    _announce_format(folder, marker.format)
+
+
+def _announce_format(folder: Folder, before: int) -> None:
+    if folder.marker.format != before:
+        marker = display_path(folder.path / MARKER_FILE)
+        say(f"Commit {marker} too. It now keeps out skep 0.4.0 and older, which would miss these variables.")
 
 
 def get(name: str, path: str | None, previous: bool) -> None:
@@ -109,7 +145,7 @@ def _read_value(name: str, *, raw: bool) -> bytes:
     if len(value) > VALUE_BYTES_MAX:
         raise CommandError(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
     if not raw:
-        value = _without_line_end(value)
+        value = _without_line_end(_without_mark(value))
     if not value:  # usually from a failed command before the pipe
         raise CommandError("the value is empty; nothing was changed")
     return value
@@ -144,6 +180,20 @@ def _hidden_input(prompt: str) -> bytes:
         termios.tcsetattr(terminal, termios.TCSAFLUSH, usual)
         sys.stderr.write("\n")
     return value.rstrip(b"\r\n")
+
+
+def _without_mark(value: bytes) -> bytes:
+    """A single line of text in UTF-8, without the byte order mark that Windows adds. Any other value stays as it is.
+
+    A binary key may begin like UTF-16 by chance. So that counts as text only in ASCII, or with a line end.
+    """
+    try:
+        text = decode(value)
+    except UnicodeDecodeError:
+        return value
+    line = text.removesuffix("\n").removesuffix("\r")
+    is_text = value.startswith(codecs.BOM_UTF8) or text.isascii() or text.endswith("\n")
+    return text.encode() if is_text and line.replace("\t", "").isprintable() else value
 
 
 def _without_line_end(value: bytes) -> bytes:

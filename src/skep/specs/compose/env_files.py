@@ -4,6 +4,8 @@ import re
 from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping
 
+from skep.model.folder import env_secret_file
+from skep.specs.compose.encrypted_values import is_password
 from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.variables import Variables
 
@@ -103,6 +105,31 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
         if not is_raw and (_QUOTED.fullmatch(value) or _COMMENT.search(value) or value != value.strip()):
             report.warn(place, "quotes, comments and spaces are part of the value; remove them, or add `format: raw`")
         yield name, value, place
+
+
+def note_values(entries: Iterable[Entry], file: str, report: Report) -> None:
+    """Keep the values of these entries out of later messages, if their file is an encrypted `.env`."""
+    if file in report.encrypted.files:
+        report.encrypted.values.update((name, value) for name, value, _ in entries if value)
+
+
+def warn_about_passwords(entries: Iterable[Entry], file: str, report: Report) -> None:
+    """Warn once if the file is a stack's plain `.env` with passwords. `file` is relative to the installation."""
+    found = {name: place for name, value, place in entries if value and is_password(name, value)}
+    if found and env_secret_file(file):
+        command = f"skep secret encrypt-env {file.split('/')[1]}"
+        message = f"everybody with this folder or its git history can read {', '.join(found)}; run `{command}`"
+        report.warn(next(iter(found.values())), message)
+
+
+def check_literal_names(text: str, entries: Iterable[Entry], file: str, report: Report) -> None:
+    """Refuse an encrypted `.env` in which the literal format takes a line of a value for a name, which plans show."""
+    if file in report.encrypted.files:
+        quoted = (match[0] for match in _DOTENV_ENTRY.finditer(text) if match["single"] or match["double"])
+        inner = {line.lstrip().partition("=")[0] for entry in quoted for line in entry.split("\n")[1:]}
+        for place in [place for name, _, place in entries if name in inner][:1]:
+            why = "as an env_file, this line of a quoted value would be a variable's name, which plans show"
+            report.error(place, f"{why}; move that value to a secret of its own")
 
 
 def differences(ours: Iterable[Entry], compose: Iterable[Entry]) -> Iterator[tuple[str, str, Place]]:

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 
 from skep.model.errors import Fault, InvalidError
-from skep.model.folder import STACKS
+from skep.model.folder import SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import Stack, read_stack
@@ -89,6 +89,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
         {},
         _ROOT,
         secret=lambda path: files.secret(_inside(path)),
+        env_secret=lambda path: _env_secret(files, path),
         is_folder=True,
     )
     stack = read_stack([file], name, host)
@@ -96,7 +97,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
     try:
         parse([SourceFile(file, text)], asked=True)
     except InvalidError as error:
-        raise InvalidError([replace(fault, line=0) for fault in error.faults]) from None
+        raise InvalidError([stack.encrypted.removed_from(replace(fault, line=0)) for fault in error.faults]) from None
     overrides = sorted(
         entry for entry in entries if entry not in FILE_NAMES and entry.replace(".override", "") in FILE_NAMES
     )
@@ -104,6 +105,13 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
     stack = replace(stack, warnings=(*stack.warnings, *ignored))
     spec = StackSpec(name, stack.contents, cluster, resolve_image="changed")
     return FolderStack(file, stack, spec, files.digest(text.encode()))
+
+
+def _env_secret(files: FolderFiles, path: str) -> str | None:
+    """The folder's `Host.env_secret`."""
+    file = env_secret_file(posixpath.normpath(path).removeprefix(f"{_ROOT}/"))
+    exists = file and SECRETS in _entries(files, ".") and posixpath.basename(file) in _entries(files, SECRETS)
+    return f"{_ROOT}/{file}" if exists else None
 
 
 def _stack_file(name: str, entries: Collection[str]) -> str:

@@ -1,10 +1,13 @@
 """Access to files and environment variables. The caller supplies both, so the reader itself does no I/O."""
 
+import errno
 import posixpath
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
+from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 
@@ -30,6 +33,8 @@ class Host:
     exists: whether an absolute path exists. The default suits a caller that cannot tell.
     secret: returns the decrypted value if the path is that of an installation's secret, and otherwise None. Raises
         like `read`.
+    env_secret: if the path is that of a stack's `.env`, and the installation has a secret in its place, returns the
+        secret's path.
     is_folder: the files are an installation's folder, which must give the same stack on every machine.
     in_installation: whether a command runs in an installation, where users expect skep to decrypt.
     """
@@ -41,6 +46,7 @@ class Host:
     secret: Callable[[str], bytes | None] = lambda path: None
     in_installation: Callable[[], bool] = lambda: False
     is_folder: bool = False
+    env_secret: Callable[[str], str | None] = lambda path: None
 
 
 def absolute(directory: str, path: str) -> str:
@@ -58,7 +64,14 @@ class Files:
         self.decrypted: set[str] = set()
 
     def name(self, path: str) -> str:
-        """The name of a file in messages."""
+        """The name of a file in messages. An encrypted `.env` goes by the name of its secret."""
+        return self._relative(self._host.env_secret(path) or path)
+
+    def is_encrypted_env(self, path: str) -> bool:
+        """Whether a secret stands in for this `.env`. Its content is then read exactly as the plain file's would be."""
+        return self._host.env_secret(path) is not None
+
+    def _relative(self, path: str) -> str:
         return "standard input" if path == STDIN else path.removeprefix(self._host.directory.rstrip("/") + "/")
 
     def content(
@@ -98,10 +111,28 @@ class Files:
         return content
 
     def _read(self, path: str, decrypt: bool) -> bytes:
+        if secret := self._host.env_secret(path):
+            return self._read_env_secret(path, secret, decrypt)
         if decrypt and (value := self._host.secret(path)) is not None:
             self.decrypted.add(path)
             return value
         return self._host.read(path)
+
+    def _read_env_secret(self, path: str, secret: str, decrypt: bool) -> bytes:
+        """The content of an encrypted `.env`. Neither file wins over the other, since git may have only one of them."""
+        name = posixpath.basename(secret).removesuffix(SUFFIX)
+        with suppress(FileNotFoundError):
+            self._host.read(path)
+            command = f"skep secret encrypt-env {name.removesuffix(ENV_SECRET)} --replace"
+            why = f"{self._relative(path)} exists too. Delete that file, or encrypt it with `{command}`"
+            raise OSError(errno.EEXIST, why)
+        if not decrypt:
+            raise OSError(errno.EACCES, f"an encrypted {ENV_FILE} serves only as variables, an env_file or a secret")
+        self._report.encrypted.files.add(self._relative(secret))
+        try:
+            return self._host.secret(secret) or b""
+        except FileNotFoundError as error:  # a broken link must not pass for a stack without variables
+            raise OSError(errno.EINVAL, error.strerror) from error
 
     def text(self, path: str, place: Place, *, required: bool = True, decrypt: bool = False) -> str | None:
         """The text of a file, with LF as its line ending."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
 from skep.specs.compose import compose_key, schedules, sops
-from skep.specs.compose.env_files import differences, parse_dotenv
+from skep.specs.compose.env_files import differences, note_values, parse_dotenv, warn_about_passwords
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
@@ -105,10 +105,14 @@ class Loader:
         found: dict[str, str] = {}
         encrypted: dict[str, str] = {}
         # Docker does not read .env, so a broken one must not stop a stack that Docker deploys.
-        is_strict = sources or self._report.as_compose or self._report.is_folder
+        default = absolute(directory, ".env")
+        is_strict = (
+            sources or self._report.as_compose or self._report.is_folder or self._files.is_encrypted_env(default)
+        )
         with nullcontext() if is_strict else self._report.errors_as_warnings():
-            for source in sources or [Section(Place(), path=absolute(directory, ".env"))]:
-                text = self._files.text(source["path"], source.place, required=bool(sources)) or ""
+            for source in sources or [Section(Place(), path=default)]:
+                decrypt = self._files.is_encrypted_env(source["path"])
+                text = self._files.text(source["path"], source.place, required=bool(sources), decrypt=decrypt) or ""
                 file = self._files.name(source["path"])
                 encrypted |= dict.fromkeys(self._read_variables(text, file, environment, found), file)
         encrypted = {
@@ -121,6 +125,9 @@ class Loader:
         """Add a file's variables to `found`, and return the names that the environment does not override."""
         before = dict(found)
         entries = list(parse_dotenv(text, file, environment, found, self._report))
+        note_values(entries, file, self._report)
+        if self._report.is_folder:
+            warn_about_passwords(entries, file, self._report)
         if text and not self._report.as_compose:
             theirs = self._report.in_compose(Place(file), parse_dotenv, text, file, environment, before)
             for _, _, line in differences(entries, theirs):
@@ -160,6 +167,7 @@ class Loader:
         """Parse a single file, replace its variables and validate it. None if it is unreadable."""
         file = self._files.name(path)
         text = self._files.text(path, place)
+        self._report.encrypted.public += [file, text or ""]
         root = None if text is None else parse(text, file, self._report)
         has_sops_key = root is not None and isinstance(root.value, dict) and "sops" in root.value
         if has_sops_key and (kind := sops.encrypted_type(text or "")):

@@ -14,6 +14,7 @@ from skep.model.stack import StackContents, StackData
 from skep.specs.compose import backups, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
+from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.report import SERVICES, Place, Report
@@ -35,7 +36,7 @@ class ServiceChange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The result of reading stack files. `swarm_only` and `occasional` are as in `Report`."""
+    """The result of reading stack files. `swarm_only`, `occasional` and `encrypted` are as in `Report`."""
 
     name: str
     contents: StackContents
@@ -43,6 +44,7 @@ class Stack:
     project: Section = field(repr=False, compare=False)
     swarm_only: frozenset[Fault] = frozenset()
     occasional: Mapping[Fault, str] = field(default_factory=dict)
+    encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
 
     def is_general(self, warning: Fault) -> bool:
         """Whether a warning applies to every deploy on every cluster."""
@@ -84,7 +86,7 @@ class Stack:
             fault = replace(fault, file=place.file, line=place.line)
             section = section[key]
             rest = rest.removeprefix(f"{key}.")
-        return fault
+        return self.encrypted.removed_from(fault)
 
     def _by_key(self, path: str) -> str:
         """The path with a volume's key in place of its full name, which is all that the server knows."""
@@ -137,7 +139,7 @@ def read_stack(
     objects.check_definitions(namespace)
     backups.check_policies(namespace)
     contents = StackContents(
-        services,
+        tuple(map(report.encrypted.marked, services)),
         objects.networks(namespace),
         objects.data_objects("configs", namespace, sources),
         objects.data_objects("secrets", namespace, sources),
@@ -146,7 +148,15 @@ def read_stack(
     report.check()
     if report.has_compose_key:
         production.warn_about_gaps(contents, project, report)
-    return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only), report.occasional)
+    return Stack(
+        namespace.stack,
+        contents,
+        report.warnings(),
+        project,
+        frozenset(report.swarm_only),
+        report.occasional,
+        report.encrypted,
+    )
 
 
 def _stack_name(given: str | None, project: Section, report: Report) -> str:

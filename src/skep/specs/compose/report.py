@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple, NoReturn, TypeVar
 
 from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
+from skep.specs.compose.encrypted_values import EncryptedValues
 
 T = TypeVar("T")
 
@@ -70,6 +71,7 @@ class Report:
     is_folder: as in `Host`. Such a reading has no flags and no environment.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
+    encrypted: the values that no message may quote.
     """
 
     def __init__(self, *, as_compose: bool = False, is_folder: bool = False) -> None:
@@ -77,6 +79,7 @@ class Report:
         self.has_compose_key = False
         self.is_folder = is_folder
         self.occasional: dict[Fault, str] = {}
+        self.encrypted = EncryptedValues()
         self._other_reading: Report | None = None
         self._errors: dict[Fault, None] = {}
         self._warnings: dict[Fault, None] = {}
@@ -93,11 +96,14 @@ class Report:
         """Record an error. Reading continues, to find the others."""
         if len(self._errors) >= FAULTS_MAX:
             self.abort(place, f"stopped after {FAULTS_MAX} errors")
-        self._errors[place.fault(message)] = None
+        self._errors[self._fault(place, message)] = None
 
     def warn(self, place: Place, message: str) -> None:
         """Record a warning."""
-        self._warnings[place.fault(message)] = None
+        self._warnings[self._fault(place, message)] = None
+
+    def _fault(self, place: Place, message: str) -> Fault:
+        return self.encrypted.removed_from(place.fault(message))
 
     def warn_of_harmless(self, place: Place, message: str) -> None:
         """Record a warning about a line that can stay. A file that was written for Compose gets none."""
@@ -107,7 +113,7 @@ class Report:
     def warn_on_swarm(self, place: Place, message: str) -> None:
         """Record a warning that does not apply to a plain Engine."""
         self.warn(place, message)
-        self.swarm_only.add(place.fault(message))
+        self.swarm_only.add(self._fault(place, message))
 
     @contextmanager
     def errors_as_warnings(self) -> Iterator[None]:
@@ -133,7 +139,7 @@ class Report:
     def warn_occasionally(self, place: Place, message: str, subject: str) -> None:
         """Record a warning that a deploy repeats only if it changes `subject`."""
         self.warn(place, message)
-        self.occasional[place.fault(message)] = subject
+        self.occasional[self._fault(place, message)] = subject
 
     def in_compose(self, place: Place, read: Callable[..., Iterable[T]], *arguments: object) -> list[T]:
         """Call `read` with a last argument that selects Compose's rules. Its errors and warnings are dropped."""
@@ -148,7 +154,7 @@ class Report:
 
     def abort(self, place: Place, message: str) -> NoReturn:
         """Stop reading, with this error and all earlier ones."""
-        raise InvalidError([*_by_line(self._errors), place.fault(message)])
+        raise InvalidError([*_by_line(self._errors), self._fault(place, message)])
 
     def count(self, limit: Limit, amount: int, place: Place) -> None:
         """Count towards a limit, and abort if it is exceeded."""

@@ -4,7 +4,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from skep.specs.compose import sops
-from skep.specs.compose.env_files import Entry, differences, parse_dotenv, parse_literal, parse_secret
+from skep.specs.compose.env_files import (
+    Entry,
+    check_literal_names,
+    differences,
+    note_values,
+    parse_dotenv,
+    parse_literal,
+    parse_secret,
+)
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import FILE_BACKED
 from skep.specs.compose.report import Report
@@ -79,6 +87,10 @@ class ServiceFiles:
                     if name not in written and is_enabled:
                         choice = f"use {self.report.compose_switch} {_CHOICES[key]}"
                         self.report.warn(line, f"{reason}, as in docker stack deploy; {choice}")
+            entries = list(entries)
+            note_values(entries, file, self.report)
+            if is_raw or not self.report.as_compose:
+                check_literal_names(text, entries, file, self.report)
             for name, value, line in entries:
                 if name not in written:
                     result.put(name, value, line)

@@ -47,6 +47,8 @@ class Variables:
             self.report.error(place, f"variable {name} is encrypted by SOPS; {sops.variables_advice(file)}")
         if name == PROJECT_NAME and (value is None or self.project not in (None, value)):
             self.report.unlike_compose(place, f"{PROJECT_NAME} is not the stack's name")
+        if value and self.report.encrypted.is_exposed(name, value, place.path):
+            self.report.warn(place, f"{name} is encrypted, but plans and viewers see its value in this field")
         if name in self.implicit:
             self.implicit_used.setdefault(name, place)
         return value
@@ -157,6 +159,11 @@ class Variables:
         uses_argument = operator.endswith("+") if is_set else operator.endswith("-")
         if uses_argument:
             return _joined(self._pieces(argument, place, depth + 1))
+        is_needed = operator.endswith("?") or not operator
+        if is_needed and not is_set and place.file in self.report.encrypted.files:  # the name may be part of a password
+            record = self.report.error if operator or self.report.is_folder else self.report.warn
+            record(place, "a variable in this value is not set; set it, or write $$ for a literal $")
+            return ""
         if operator.endswith("?") and not is_set:
             reason = f": {shortened(argument, QUOTED_MAX)}" if argument else ""
             self.report.error(place, f"required variable {name} is {'not set' if value is None else 'empty'}{reason}")

@@ -1,0 +1,119 @@
+"""Replaces a stack's plain `.env` by a secret, after a proof that no stack changes."""
+
+import errno
+import os
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from skep.installation.folder import display_path, writing
+from skep.installation.secrets import VALUE_BYTES_MAX, Secrets
+from skep.installation.stack_files import folder_files
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
+from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
+from skep.specs.compose.folder import FolderFiles, FolderStack, read_folder
+from skep.specs.stack import request_text
+from skep.system.files import unreadable
+
+
+def encrypt_env(secrets: Secrets, stack: str, *, replace: bool) -> Path | None:
+    """Store the stack's `.env` as its secret, and remove the plain file. Raises a SkepError, and then keeps that file.
+
+    Returns the new place of the secret's previous file, if it had one. An interrupted call can be repeated.
+    """
+    name = f"{stack}{ENV_SECRET}"
+    plain = secrets.folder.stacks_path / stack / ENV_FILE
+    content = _plain_content(secrets, stack)
+    is_stored = name in secrets.names() and not replace and secrets.get(name) == content
+    if not is_stored:
+        secrets.check_name(name, replace=replace)
+    _prove(secrets, stack, content)
+    kept = None if is_stored else secrets.put(name, content, replace=replace)
+    if secrets.get(name) != _plain_content(secrets, stack):
+        raise RefusedError(f"{display_path(plain)} has changed meanwhile, and stays: repeat this with --replace")
+    with writing(plain):
+        plain.unlink()
+    return kept
+
+
+def _plain_content(secrets: Secrets, stack: str) -> bytes:
+    """The bytes of the stack's `.env`. Raises a SkepError if it cannot become a secret."""
+    stacks = sorted(path.name for path in secrets.folder.stacks_path.glob("*") if path.is_dir())
+    if stack not in stacks:
+        advice = did_you_mean(stack, stacks) or f": name a folder in {STACKS}/, without its path"
+        raise NotFoundError(f"{secrets.folder.marker.name} has no stack {stack}{advice}")
+    path = secrets.folder.stacks_path / stack / ENV_FILE
+    if path.is_symlink():
+        raise RefusedError(f"{display_path(path)} is a link, whose target would stay plain: replace it by a copy")
+    if not path.exists() and f"{stack}{ENV_SECRET}" in secrets.names():
+        raise RefusedError(f"{display_path(path)} is encrypted already: `skep secret get {stack}{ENV_SECRET}` prints it")
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise RefusedError(unreadable("file", display_path(path), error)) from error
+    if not 0 < len(content) <= VALUE_BYTES_MAX:
+        raise RefusedError(f"{display_path(path)} must have 1 to {VALUE_BYTES_MAX} bytes, like each secret")
+    return content
+
+
+def _prove(secrets: Secrets, stack: str, content: bytes) -> None:
+    """Raise InvalidError unless all stacks are the same with only the plain file as with only the secret.
+
+    Other stacks may read the file too. Their faults count only if the encryption causes them.
+    """
+    cluster = secrets.folder.marker.name
+    before, broken = read_folder(_with_plain_file(secrets, stack), cluster)
+    if stack in broken:
+        raise InvalidError([*broken[stack], Fault("nothing was encrypted: correct the stack first")])
+    after, faults = read_folder(_with_secret(secrets, stack, content), cluster)
+    found = [fault for name in faults if name not in broken for fault in faults[name]]
+    found += _changes(before, after)
+    if found:
+        why = f"nothing was encrypted, because these stacks need {STACKS}/{stack}/{ENV_FILE} as a plain file"
+        raise InvalidError([*found, Fault(why)])
+
+
+def _changes(before: list[FolderStack], after: list[FolderStack]) -> Iterator[Fault]:
+    requests = {read.file: _request(read) for read in before}
+    for read in after:
+        if read.file in requests and requests[read.file] != _request(read):
+            yield Fault("would deploy other values", file=read.file)
+
+
+def _request(read: FolderStack) -> str:
+    """The stack's request without the option `hidden`, which reaches no container."""
+    contents = read.spec.contents
+    services = tuple(replace(one, options=replace(one.options, hidden=())) for one in contents.services)
+    return request_text(replace(read.spec, contents=replace(contents, services=services)))
+
+
+def _with_plain_file(secrets: Secrets, stack: str) -> FolderFiles:
+    """The folder without the stack's secret."""
+    files = folder_files(secrets.folder, secrets)
+
+    def entries(place: str) -> Collection[str]:
+        return set(files.entries(place)) - ({f"{stack}{ENV_SECRET}{SUFFIX}"} if place == SECRETS else set())
+
+    return replace(files, entries=entries)
+
+
+def _with_secret(secrets: Secrets, stack: str, content: bytes) -> FolderFiles:
+    """The folder as it will be: with the stack's secret, and without the plain file, also behind links."""
+    folder = secrets.folder
+    files = folder_files(folder, secrets)
+    secret = f"{stack}{ENV_SECRET}{SUFFIX}"
+    plain = os.path.realpath(folder.stacks_path / stack / ENV_FILE)
+
+    def read(path: str) -> bytes:
+        if os.path.realpath(folder.path / path) == plain:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+        return files.read(path)
+
+    def entries(place: str) -> Collection[str]:
+        names = {name for name in files.entries(place) if os.path.realpath(folder.path / place / name) != plain}
+        return names | ({secret} if place == SECRETS else set())
+
+    def decrypted(path: str) -> bytes | None:
+        return content if path == f"{SECRETS}/{secret}" else files.secret(path)
+
+    return replace(files, read=read, entries=entries, secret=decrypted)
