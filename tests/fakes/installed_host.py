@@ -69,6 +69,7 @@ class FakeHost:
         self.is_dead, self.holder = False, ""
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
+        self.images: dict[str, str] = {}
 
     @property
     def address(self) -> str:
@@ -284,6 +285,21 @@ class FakeHost:
         async with self._operation("remove"):
             self._remove_server()
             self.change(stamp=None, authorized=frozenset(), is_moving=False)
+
+    async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
+        async with self._operation("image_ids", needs_lock=False):
+            self._require(self.state.has_docker, "docker: not found")
+        return {image: self.images[image] for image in images if image in self.images}
+
+    async def rename_image(self, image: str, name: str) -> None:
+        async with self._operation("rename_image", needs_lock=False):
+            self.images[name] = self.images.pop(image)
+
+    @asynccontextmanager
+    async def engine_socket(self) -> AsyncIterator[Path]:
+        """The path is the host's address, by which a fake bake finds the host."""
+        self._require(self.state.has_docker, "docker: not found")
+        yield Path(self.address)
 
     async def recover_swarm(self, why: str) -> None:
         async with self._operation("recover_swarm"):

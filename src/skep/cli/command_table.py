@@ -545,6 +545,7 @@ COMMANDS = (
         "install:install",
         [
             *ON_INSTALLATION,
+            switch("build", "--build", help="Build each service that has `build:` again."),
             option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
             switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
@@ -556,6 +557,12 @@ COMMANDS = (
             switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
             NO_BACKUP,
         ],
+        client=False,
+    ),
+    Command(
+        "build",
+        "build:build",
+        [argument("stack", metavar="[STACK]", required=False, completes="stack"), SECRETS_FOLDER],
         client=False,
     ),
     Command("resume", "resume:resume", [*ASKING]),
@@ -790,7 +797,7 @@ COMMANDS = (
 
 TASKS = {
     "First steps": ("init", "install", "status", "open"),
-    "Deploy and run services": ("stack", "source", "secret", "workload", "job", "run"),
+    "Deploy and run services": ("stack", "build", "source", "secret", "workload", "job", "run"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
     "Watch and troubleshoot": ("top", "events", "logs", "exec", "doctor", "notify"),
     "Keep and recover data": ("volume", "recover", "resume"),

@@ -5,7 +5,8 @@ An *installation* is a folder from `skep init` (`scaffold.py`), and the servers 
 - `installation.json`, the *marker*, identifies the installation. Its *serial* rises with each change (`marker.py`).
 - `machines.yaml` lists the hosts (`machines.py`), and `skep.toml` has the settings (`server_settings.py`).
 - `secrets/` has encrypted files, whose key is kept outside the folder (`secrets.py`).
-- `stacks/` has the Compose files (`stack_files.py`).
+- `stacks/` has the Compose files (`stack_files.py`), and `builds.json` records the images that were built for them
+  (`builds/`).
 
 Read `installer.py` first. It locks and examines the hosts (`visit.py`), has `planner/installation/` order the steps,
 asks the user, and carries the steps out (`steps.py`). The steps change servers and SSH keys through `hosts/`, and

@@ -6,7 +6,7 @@ import hashlib
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.installation.steps import POLL_S, StepRunner, logins_to_record
-from skep.installation.surroundings import Preview, Surroundings
+from skep.installation.surroundings import BuildPlan, Preview, Surroundings
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.hosts import Install
@@ -48,10 +48,10 @@ class Installer:
             survey = await self._examine_all()
             if reasons := refusals(survey):
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
-            plan, preview = self._plan(survey)
+            plan, preview, builds = await self._plan(survey)
             faults = list(shortfalls(survey, plan))
             try:
-                await self._carry_out(survey, plan)
+                await self._carry_out(survey, plan, builds)
             except SkepError as error:
                 faults.insert(0, str(error))
         if faults:
@@ -119,13 +119,14 @@ class Installer:
 
     # --- The plan
 
-    def _plan(self, survey: InstallationSurvey) -> tuple[InstallPlan, Preview]:
-        """Plan the steps on the hosts, add the leader's preview, and show both to the user.
+    async def _plan(self, survey: InstallationSurvey) -> tuple[InstallPlan, Preview, BuildPlan]:
+        """Plan the steps on the hosts, add the leader's preview and the builds, and show all to the user.
 
         The leader can judge the groups only if it has this program, and can log in to all hosts.
         """
         plan = plan_install(survey)
         preview = Preview()
+        builds = BuildPlan()
         if survey.rebuilds:
             self._outside.leader.expect_rebuild(survey.listed)
         if not plan.is_partial:
@@ -134,16 +135,34 @@ class Installer:
             preview = self._outside.leader.preview(servers, survey.skipped, self._targets, is_final=is_final)
             marker = self._folder.marker
             must_stamp = preview.content_differs or marker.hosts != logins_to_record(marker, survey, self._targets)
+            builds = await self._plan_builds(survey, preview)
+            must_stamp |= bool(builds.builder)
             plan = plan_install(survey, machines_differ=preview.machines_differ, must_stamp=must_stamp)
         if self._consent.restore and not survey.rebuilds and plan.steps:
             raise RefusedError(f"{running_site_refusal(survey)}\nNothing was changed.")
         self._outside.console.show(
-            {"Hosts": plan_lines(survey, plan), **preview.sections}, list(plan_notes(survey, plan))
+            {"Hosts": plan_lines(survey, plan), "Builds": builds.lines, **preview.sections},
+            list(plan_notes(survey, plan)),
         )
-        return plan, preview
+        return plan, preview, builds
 
-    async def _carry_out(self, survey: InstallationSurvey, plan: InstallPlan) -> None:
-        """Pack the program, ask the user, run the steps, and have the leader deploy. A dry run only packs."""
+    async def _plan_builds(self, survey: InstallationSurvey, preview: Preview) -> BuildPlan:
+        """Plan the builds. One that seems lost may be on a skipped host, or outdated if the source deploys."""
+        if self._outside.builder is None:
+            return BuildPlan()
+        usable = [host for host in survey.listed if host.address not in survey.skipped]
+        needs_all = survey.rebuilds or (preview.deploys_stacks and not survey.skipped)
+        return await self._outside.builder.plan(usable, self._visit.hosts, needs_all=needs_all)
+
+    async def _build(self, builds: BuildPlan) -> None:
+        if self._outside.builder and builds.builder:
+            await self._outside.builder.build(self._visit.hosts[builds.builder])
+
+    async def _carry_out(self, survey: InstallationSurvey, plan: InstallPlan, builds: BuildPlan) -> None:
+        """Pack the program, ask the user, build, run the steps, and have the leader deploy. A dry run only packs.
+
+        A failed build so changes no host, unless the steps must first give the builder its Docker.
+        """
         outside = self._outside
         platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
         archives = {}
@@ -154,10 +173,15 @@ class Installer:
             return
         if plan.steps:
             outside.console.confirm()
+        builds_first = bool(builds.builder) and self._states[builds.builder].has_engine
+        if builds_first:
+            await self._build(builds)
         steps = StepRunner(
             self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives
         )
         await steps.run()
+        if not builds_first:
+            await self._build(builds)
         if not plan.is_partial:
             managers = addresses(survey.managers)
             servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)

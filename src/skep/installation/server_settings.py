@@ -69,7 +69,8 @@ class ServerFiles:
 class FolderSettings:
     """The valid settings of the installation `name`. `repository_secrets` has the contents by the secrets' names.
 
-    With a `source`, the servers get the installation's `id` and its key.
+    With a `source`, the servers get the installation's `id` and its key. No server gets `builder`, the address of the
+    host that builds.
     """
 
     name: str
@@ -79,6 +80,7 @@ class FolderSettings:
     files: Mapping[str, bytes] = field(repr=False)
     source: SourceOptions | None = None
     id: str = ""
+    builder: str = ""
 
     @property
     def names(self) -> frozenset[str]:
@@ -144,6 +146,7 @@ class _Reader:
     def read(self) -> FolderSettings:
         document = self._document
         files = {KEY_FILE: self._store_key(), **self._logins()}
+        builder = self._builder()
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
             self._check_cluster(name, table)
@@ -163,7 +166,19 @@ class _Reader:
             files[AGE_KEY_FILE] = self._secrets.key.text.encode()
         options = source.options if source else None
         marker = self._secrets.folder.marker
-        return FolderSettings(self._name, repositories, repository_secrets, document, files, options, marker.id)
+        return FolderSettings(
+            self._name, repositories, repository_secrets, document, files, options, marker.id, builder
+        )
+
+    def _builder(self) -> str:
+        """Take `builder` out of the document, and return it. Empty if it is not set."""
+        if (address := self._document.pop("builder", None)) is None:
+            return ""
+        with suppress(InvalidError):  # machines.yaml reports its own faults
+            listed = [host.address for host in self._secrets.folder.hosts()]
+            if address not in listed:
+                self._add_fault("builder", f"must be the address of a host in machines.yaml: {', '.join(listed)}")
+        return str(address)
 
     def _add_fault(self, place: str, message: str) -> None:
         self._faults.append(Fault(message, place, str(self._config)))

@@ -2,17 +2,19 @@
 
 import errno
 import os
-from collections.abc import Collection, Iterator
-from functools import partial
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
+from skep.model.build_record import Records
 from skep.model.errors import Fault, InvalidError, did_you_mean
-from skep.model.folder import SUFFIX, env_secret_file
+from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
-from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder
+from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder, recorded_builds
 from skep.specs.compose.host import FILE_BYTES_MAX
 
 
@@ -23,7 +25,34 @@ def read_stacks(
 
     `repositories` are the names that backup policies may use. None leaves that check to the server.
     """
-    stacks, unreadable = read_folder(folder_files(folder, secrets), folder.marker.name)
+    return stack_reader(folder, secrets, repositories)()
+
+
+def stack_reader(
+    folder: Folder, secrets: Secrets, repositories: Collection[str] | None = None
+) -> Callable[[], tuple[FolderStack, ...]]:
+    """A function like `read_stacks`, whose later calls see new builds, but no other change of the files.
+
+    So an edit during a build is not deployed without a plan.
+    """
+    files = folder_files(folder, secrets)
+    read_once = cache(files.read)
+    frozen = replace(
+        files,
+        read=lambda path: files.read(path) if path == BUILDS_FILE else read_once(path),
+        entries=cache(files.entries),
+        secret=cache(files.secret),
+    )
+    return partial(_checked_stacks, frozen, folder.marker.name, repositories)
+
+
+def read_records(folder: Folder) -> Records:
+    """The builds that the folder records. Raises InvalidError."""
+    return recorded_builds(partial(_read, folder))
+
+
+def _checked_stacks(files: FolderFiles, cluster: str, repositories: Collection[str] | None) -> tuple[FolderStack, ...]:
+    stacks, unreadable = read_folder(files, cluster)
     faults = [fault for found in unreadable.values() for fault in found]
     if repositories is not None:
         faults += (fault for stack in stacks for fault in _repository_faults(stack, repositories))

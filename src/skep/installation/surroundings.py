@@ -29,12 +29,35 @@ class Preview:
     """The leader's part of the plan, as lines by heading. The content is the stacks and the repositories' secrets.
 
     is_settled: all was compared, and even an install without steps would have nothing to await, record or report.
+    deploys_stacks: the install does, and has not left that to the source.
     """
 
     sections: Mapping[str, Sequence[str]] = field(default_factory=dict)
     machines_differ: bool = False
     content_differs: bool = False
     is_settled: bool = True
+    deploys_stacks: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class BuildPlan:
+    """The builds' part of the plan. `builder` is the address of the host that builds, or empty if nothing is due."""
+
+    lines: Sequence[str] = ()
+    builder: str = ""
+
+
+class Builder(Protocol):
+    """Builds the images of the services that have `build:`."""
+
+    async def plan(self, states: Sequence[HostState], hosts: Mapping[str, Host], *, needs_all: bool) -> BuildPlan:
+        """Decide what to build for the hosts that have these `states`. Raises RefusedError if that would fail.
+
+        With `needs_all`, it also refuses if a recorded build is on no host, and cannot be repeated.
+        """
+
+    async def build(self, host: Host) -> None:
+        """Run the planned builds on the builder, and record them. Raises a SkepError, and then records none."""
 
 
 class Leader(Protocol):
@@ -87,7 +110,7 @@ class Console(Protocol):
 class Surroundings:
     """Everything outside the folder that an install uses.
 
-    `holder` names this user and computer in the lock.
+    `holder` names this user and computer in the lock. Without a `builder`, nothing is built.
     """
 
     connect: Connect
@@ -95,3 +118,4 @@ class Surroundings:
     console: Console
     program: Program
     holder: str
+    builder: Builder | None = None

@@ -2,6 +2,7 @@
 
 MARKER_FILE = "installation.json"
 MACHINES_FILE = "machines.yaml"
+BUILDS_FILE = "builds.json"
 STACKS = "stacks"
 SECRETS = "secrets"
 

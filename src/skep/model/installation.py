@@ -178,6 +178,11 @@ class HostState:
         return self.database is not Database.ABSENT
 
     @property
+    def has_engine(self) -> bool:
+        """Whether Docker is installed, and has answered."""
+        return self.has_docker and self.swarm.membership is not Membership.UNKNOWN
+
+    @property
     def is_up(self) -> bool:
         return self.is_running and not why_not_up(self.view)
 

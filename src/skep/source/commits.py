@@ -10,12 +10,13 @@ from pathlib import PurePosixPath
 
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
 from skep.model.errors import Fault, InvalidError, NotFoundError
-from skep.model.folder import FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
+from skep.model.folder import BUILDS_FILE, FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
 from skep.model.user_text import decode, plain
 from skep.source.age_key import AgeKey, stack_secret
 from skep.source.git_program import GitError
 from skep.source.setup import setup_digests
 from skep.source.tree import Tree
+from skep.specs.compose.builds import unbuilt_faults
 from skep.specs.compose.folder import FolderFiles, read_folder
 
 
@@ -30,9 +31,13 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
         found, faults = read_folder(files, cluster, _bugs_as_faults)
     except InvalidError as error:
         raise CommitRefusedError(info, _printable(error.faults)) from error
+    for read in found:
+        if unbuilt := unbuilt_faults(read.stack.builds, f"commit {BUILDS_FILE}, and push. The servers never build"):
+            faults[read.spec.name] = unbuilt
     stacks = {
         read.spec.name: CommitStack(read.file, read.spec, read.mark, _printable(read.stack.warnings), read.stack.locate)
         for read in found
+        if read.spec.name not in faults
     }
     unreadable = {name if name.isprintable() else ascii(name): _printable(faults[name]) for name in faults}
     return Commit(info, stacks, unreadable, setup_digests(files))

@@ -17,7 +17,7 @@ def test_all_errors_of_all_files_are_reported_together() -> None:
         "1.yml:7: services.web.deploy.replicas: must be a whole number",
         "1.yml:8: services.web.deploy.mode: must be replicated, global, replicated-job or global-job; "
         "did you mean global?",
-        "2.yml:2: services.db: needs an image; skep does not build images, so build and push one first",
+        "2.yml:2: services.db: needs an image; only an installation builds, so build and push one first",
         "2.yml:5: secrets.key.file: can't read key.pem: no such file",
     ]
 

@@ -2,26 +2,28 @@
 
 import asyncio
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
 from skep import __version__
 from skep.cli.errors import CommandError
+from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.source import Handover, ignore_warnings
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, say
+from skep.installation.builds.builder import FolderBuilder
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
-from skep.installation.stack_files import read_stacks, setup_of
+from skep.installation.stack_files import setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
@@ -39,6 +41,7 @@ def install(
     no_backup: bool,
     any_version: bool,
     rollback_on_failure: bool,
+    build: bool,
     **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
@@ -50,6 +53,8 @@ def install(
     A failed release exits 1. It is rolled back if every changed service has a domain and no volume, and no job ran.
     The last lines say whether each domain answers. A new one that still lacks its DNS record is no failure.
 
+    A service with `build:` and no `image` is built on one host, if it has never been built. --build builds it again.
+
     With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
     resume`. It changes no running site, and no host that the folder does not list.
 
@@ -59,6 +64,7 @@ def install(
     Examples:
       skep install prod
       skep install --dry-run
+      skep install --build
       skep install prod --yes --wheels ./wheels
       skep install prod --adopt
       skep install prod --restore
@@ -68,7 +74,7 @@ def install(
     allowed = Consent(**consent)
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version})
     secrets = Secrets.unlock(folder)
-    settings, stacks = _read(folder, secrets)
+    settings, stacks, read_again = _read(folder, secrets)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
@@ -83,8 +89,17 @@ def install(
         handover=_handover(secrets, settings, allowed),
         rebuilder=rebuilder,
     )
-    with closing(leader), interruptible(), _ending_with_domains(leader):
-        outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
+    builder = FolderBuilder(
+        folder,
+        builds_of(stacks),
+        terminal,
+        secrets.key.digest,
+        builder=settings.builder,
+        again=build,
+        on_recorded=lambda: leader.take_stacks(read_again()),
+    )
+    outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder)
+    with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
         has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
@@ -143,8 +158,13 @@ def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -
     return f"No changes: {subject} up to date."
 
 
-def _read(folder: Folder, secrets: Secrets) -> tuple[FolderSettings, Sequence[FolderStack]]:
-    """Read the settings and the stacks, and check the hosts. Raises InvalidError with the faults of all files."""
+def _read(
+    folder: Folder, secrets: Secrets
+) -> tuple[FolderSettings, Sequence[FolderStack], Callable[[], Sequence[FolderStack]]]:
+    """Read the settings and the stacks, and check the hosts. Raises InvalidError with the faults of all files.
+
+    The function returns the same stacks, with the builds that have been recorded since.
+    """
     faults: list[Fault] = []
     settings = None
     with _collecting(faults):
@@ -153,11 +173,12 @@ def _read(folder: Folder, secrets: Secrets) -> tuple[FolderSettings, Sequence[Fo
         folder.installed_hosts()
     with _collecting(faults):
         settings = read_settings(folder, secrets)
+    read = stack_reader(folder, secrets, settings.repositories if settings else None)
     with _collecting(faults):
-        stacks = read_stacks(folder, secrets, settings.repositories if settings else None)
+        stacks = read()
     if faults or settings is None:
         raise InvalidError(faults)
-    return settings, stacks
+    return settings, stacks, read
 
 
 @contextmanager

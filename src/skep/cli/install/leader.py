@@ -8,6 +8,7 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_servers
+from skep.cli.install.builds import announce_or_warn, builds_of
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
@@ -62,6 +63,12 @@ class ApiLeader:
             client.announces_waits = False
         return self._clients[key]
 
+    def take_stacks(self, stacks: Sequence[FolderStack]) -> None:
+        """Deploy these stacks, which differ from the planned ones only in the tags of their builds."""
+        self.stacks = stacks
+        if self.rebuilder:
+            self.rebuilder.stacks = stacks
+
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         assert self.rebuilder
         self._rebuild_plan = self.rebuilder.preview(hosts)
@@ -97,6 +104,7 @@ class ApiLeader:
             machines_differ=bool(groups),
             content_differs=bool(repositories) or stacks.has_work or source.has_work,
             is_settled=stacks.is_settled and source.is_settled and not unfinished,
+            deploys_stacks=not self.handover.has_stacks,
         )
 
     def _unfinished(self, client: Client) -> list[str]:
@@ -138,6 +146,7 @@ class ApiLeader:
         failures: list[str] = []
         self.handover.pause_if_new(client)
         self.handover.hold(client, expect)
+        announce_or_warn(client, self.settings.name, builds_of(self.stacks))
         if self.handover.has_stacks:
             unopened = deliver_repositories(client, self.settings, may_create=not self.rebuilder)
             failures += dict.fromkeys(unopened.values())

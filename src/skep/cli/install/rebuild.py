@@ -53,7 +53,7 @@ class Rebuilder:
         self._any_version = any_version
         self._at_s = at_s
         self._settings = settings
-        self._stacks = stacks
+        self.stacks = stacks
         self._console = console
         self._empty = sorted(empty)
         self._specs = [stack.spec for stack in stacks]
@@ -141,7 +141,7 @@ class Rebuilder:
                 skipped = {spec.name for spec in self._specs} - due
                 deliver_stacks(
                     client,
-                    self._stacks,
+                    self.stacks,
                     timeout_s=WAIT_S,
                     told=told,
                     skipped=skipped,
@@ -163,7 +163,7 @@ class Rebuilder:
     def _prepare(self, client: Client, stacks: Collection[str]) -> None:
         """Have the leader choose the backups for these stacks, show them, and ask before any is restored."""
         body = {
-            "files": files_of(self._stacks),
+            "files": files_of(self.stacks),
             "stacks": sorted(stacks),
             "startEmpty": self._empty,
             "atSeconds": self._at_s,

@@ -120,6 +120,17 @@ class Host(Protocol):
     async def remove(self) -> None:
         """Remove the server, the managers' keys and the stamp. Docker and the Swarm stay as they are."""
 
+    # --- Images, which need no lock
+
+    async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
+        """The IDs of those images that the host's Engine has, by name."""
+
+    async def rename_image(self, image: str, name: str) -> None:
+        """Give an image another name in place of this one."""
+
+    def engine_socket(self) -> AbstractAsyncContextManager[Path]:
+        """A private socket on this computer that leads to the host's Engine, while the event loop runs."""
+
     # --- The Swarm
 
     async def recover_swarm(self, why: str) -> None:

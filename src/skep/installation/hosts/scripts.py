@@ -601,3 +601,7 @@ fi
 
 Docker may lose its overlay networks in that request, until its next restart (semantics.md 4.8).
 """
+
+LIST_IMAGES = "timeout 120 docker image ls --no-trunc --format '{{.Repository}}:{{.Tag}}={{.ID}}'"
+
+RENAME_IMAGE = 'timeout 60 docker image tag "$image" "$name" && timeout 60 docker image rm "$image" >/dev/null'

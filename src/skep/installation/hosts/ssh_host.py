@@ -8,13 +8,14 @@ import socket
 import threading
 import time
 from collections.abc import AsyncIterator, Collection, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 
 from skep.installation.hosts import facts, scripts, server_access
+from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
@@ -323,6 +324,16 @@ class SshHost:
 
     async def remove(self) -> None:
         await self._change("remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + scripts.FORGET, lines="")
+
+    async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
+        listed = facts.plain_facts(await self._run("list its images", scripts.LIST_IMAGES))
+        return {image: listed[image] for image in images if image in listed}
+
+    async def rename_image(self, image: str, name: str) -> None:
+        await self._run("rename an image", scripts.RENAME_IMAGE, image=image, name=name)
+
+    def engine_socket(self) -> AbstractAsyncContextManager[Path]:
+        return engine_socket(self._ssh, self._target)
 
     async def recover_swarm(self, why: str) -> None:
         await self._change("recover the Swarm", scripts.RECOVER_SWARM, why=why)

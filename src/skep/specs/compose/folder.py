@@ -6,8 +6,9 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 
+from skep.model.build_record import Records, decode_records
 from skep.model.errors import Fault, InvalidError
-from skep.model.folder import SECRETS, STACKS, env_secret_file
+from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import Stack, read_stack
@@ -71,6 +72,16 @@ def read_folder(
     return stacks, faults
 
 
+def recorded_builds(read: Callable[[str], bytes]) -> Records:
+    """The builds that a folder records. `read` is that of `FolderFiles`. Raises InvalidError."""
+    try:
+        return decode_records(read(BUILDS_FILE))
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        raise InvalidError([Fault(f"can't read {BUILDS_FILE}: {error.strerror}")]) from error
+
+
 def _entries(files: FolderFiles, place: str, *, may_be_file: bool = False) -> list[str]:
     """The names that are not hidden."""
     try:
@@ -91,6 +102,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
         secret=lambda path: files.secret(_inside(path)),
         env_secret=lambda path: _env_secret(files, path),
         is_folder=True,
+        records=lambda: recorded_builds(files.read),
     )
     stack = read_stack([file], name, host)
     text = request_text(StackSpec(name, stack.contents))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from skep.model.build_record import Records
 from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
@@ -37,6 +38,7 @@ class Host:
         secret's path.
     is_folder: the files are an installation's folder, which must give the same stack on every machine.
     in_installation: whether a command runs in an installation, where users expect skep to decrypt.
+    records: returns the builds that the installation has recorded, or raises InvalidError. None ignores `build`.
     """
 
     read: Callable[[str], bytes]
@@ -46,6 +48,7 @@ class Host:
     secret: Callable[[str], bytes | None] = lambda path: None
     in_installation: Callable[[], bool] = lambda: False
     is_folder: bool = False
+    records: Callable[[], Records] | None = field(default=None, kw_only=True)
     env_secret: Callable[[str], str | None] = lambda path: None
 
 

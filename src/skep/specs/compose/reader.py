@@ -11,8 +11,9 @@ from typing import Any, NamedTuple
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
-from skep.specs.compose import backups, compose_behaviour, compose_key, objects, production, schedules
+from skep.specs.compose import backups, builds, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
+from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
@@ -44,6 +45,7 @@ class Stack:
     project: Section = field(repr=False, compare=False)
     swarm_only: frozenset[Fault] = frozenset()
     occasional: Mapping[Fault, str] = field(default_factory=dict)
+    builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
 
     def is_general(self, warning: Fault) -> bool:
@@ -115,13 +117,14 @@ def read_stack(
 
     `name` overrides the files' top-level name. `compose` selects the rules of Compose over those of `docker stack`.
     """
-    report = Report(as_compose=compose, is_folder=host.is_folder)
+    report = Report(as_compose=compose, is_folder=host.is_folder, reads_builds=host.records is not None)
     if not files:
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)
     project = Loader(host, sources, report, profiles).load(files, env_files, name)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
+    built = builds.take_builds(namespace, host)
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)
@@ -145,6 +148,7 @@ def read_stack(
         objects.data_objects("secrets", namespace, sources),
         backups.policy_of_stack(namespace),
     )
+    built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()
     if report.has_compose_key:
         production.warn_about_gaps(contents, project, report)
@@ -156,6 +160,7 @@ def read_stack(
         frozenset(report.swarm_only),
         report.occasional,
         report.encrypted,
+        builds=tuple(built),
     )
 
 

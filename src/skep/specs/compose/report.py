@@ -69,15 +69,17 @@ class Report:
     as_compose: the files are read by the rules of Docker Compose, instead of those of `docker stack deploy`.
     has_compose_key: the stack has chosen those rules with `x-skep.compose`, and is adapted to a Swarm.
     is_folder: as in `Host`. Such a reading has no flags and no environment.
+    reads_builds: `build` has an effect, as it does in an installation.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
     encrypted: the values that no message may quote.
     """
 
-    def __init__(self, *, as_compose: bool = False, is_folder: bool = False) -> None:
+    def __init__(self, *, as_compose: bool = False, is_folder: bool = False, reads_builds: bool = False) -> None:
         self.as_compose = as_compose
         self.has_compose_key = False
         self.is_folder = is_folder
+        self.reads_builds = reads_builds
         self.occasional: dict[Fault, str] = {}
         self.encrypted = EncryptedValues()
         self._other_reading: Report | None = None

@@ -1,6 +1,7 @@
 """Every key of a stack file: Docker's schema 3.13 and the additions of the Compose Specification."""
 
 from skep.specs.compose import extension, scalars, short_syntax
+from skep.specs.compose.builds import build_key
 from skep.specs.compose.mounts import read_mount
 from skep.specs.compose.ports import read_ports
 from skep.specs.compose.report import Place
@@ -178,6 +179,7 @@ _COMPOSE_KEYS: dict[str, Shape] = {
     **dict.fromkeys(("dns_opt", "group_add", "profiles"), _STRINGS),
     **dict.fromkeys(("mem_limit", "mem_reservation"), _SIZE),
     **dict.fromkeys(("cpu_quota", "cpu_period", "pids_limit"), _INTEGER),
+    "build": build_key,
     "cpus": _CPUS,
     "depends_on": named(_DEPENDENCY, or_list=True),
     "extends": either(shorthand("service"), record({"service": text, "file": path}, required=("service",))),
@@ -196,7 +198,6 @@ _ENGINE_KEYS: dict[str, Shape] = {
 }
 _IGNORED_KEYS = _all_ignored(
     {
-        "build": "skep does not build images; build and push the image first",
         "external_links": "services on the same network reach each other by name or by network alias",
         "oom_score_adj": "docker stack deploy does not send it either",
         "platform": "each node pulls the image for its own platform",

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from skep.specs.compose.host import absolute
@@ -85,6 +85,7 @@ class Context:
     directory: str
     home: str | None
     exists: Callable[[str], bool]
+    variable: Callable[[str, Place], str | None] = field(default=lambda name, place: None, kw_only=True)
 
     def read(self, shape: "Shape", node: Node, place: Place) -> Any:
         """Apply a shape. Returns None if the value is invalid or ignored."""

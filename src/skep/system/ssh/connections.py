@@ -36,6 +36,7 @@ __all__ = [
     "SshError",
     "SshLogins",
     "as_root",
+    "private_folder",
 ]
 
 CONNECT_TIMEOUT_S = 20
@@ -142,8 +143,8 @@ def _environment() -> dict[str, str]:
     return environment
 
 
-def _private_folder() -> Path:
-    """A new private folder for a master's socket, with a path that is short enough and has no `%` for ssh to expand."""
+def private_folder() -> Path:
+    """A new private folder for a socket, with a path that is short enough and has no `%` for ssh to expand."""
     usual = tempfile.gettempdir()
     fits = len(os.fsencode(usual)) <= _FOLDER_BYTES_MAX and "%" not in usual
     return Path(tempfile.mkdtemp(prefix="skep-ssh-", dir=usual if fits else "/tmp"))
@@ -236,7 +237,7 @@ class _Master:
     """One connection, and the count of its sessions."""
 
     def __init__(self) -> None:
-        self.control = _private_folder() / "s"
+        self.control = private_folder() / "s"
         self.arguments = ["-S", str(self.control)]
         """Selects the master. Empty for a master of the user's, which ssh's config names."""
         self.used = 0

@@ -1,0 +1,74 @@
+"""The command `build`, which builds an installation's images, and deploys nothing."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import closing
+
+from skep.cli.errors import CommandError
+from skep.cli.find_server import installed_servers
+from skep.cli.install.builds import asking_to_commit, builds_of, copy_builds
+from skep.cli.install.terminal import Terminal, interruptible
+from skep.cli.output import say
+from skep.cli.polling import reject_stale
+from skep.installation.builds.builder import FolderBuilder
+from skep.installation.folder import Folder
+from skep.installation.hosts.ssh_host import connected
+from skep.installation.secrets import Secrets
+from skep.installation.server_settings import read_settings
+from skep.installation.stack_files import stack_reader
+from skep.installation.visit import HostVisit
+from skep.model.errors import did_you_mean
+from skep.specs.compose.builds import ServiceBuild
+from skep.specs.compose.folder import FolderStack
+
+
+def build(stack: str | None, path: str | None) -> None:
+    """Build the services that have `build:`, and copy their images to every node.
+
+    This is for sites that deploy from git: commit builds.json afterwards, and push. It deploys nothing. Elsewhere,
+    `skep install --build` builds and deploys. It needs `docker buildx` here, and builds on one of the hosts.
+
+    An unchanged image keeps its tag. So does a build that no host has any more, if its commit is checked out.
+
+    \b
+    Examples:
+      skep build
+      skep build shop -C prod
+    """
+    folder = Folder.open(path)
+    secrets = Secrets.unlock(folder)
+    settings = read_settings(folder, secrets)
+    read = stack_reader(folder, secrets)
+    builds = _chosen(read(), stack)
+    terminal = Terminal(is_confirmed=True)
+    builder = FolderBuilder(folder, builds, terminal, secrets.key.digest, builder=settings.builder, again=True)
+    with interruptible(), asking_to_commit(folder, builder):
+        asyncio.run(_build_on_a_host(folder, builder, terminal))
+        with closing(installed_servers(folder.manager_logins())) as client:
+            client.on_stale = reject_stale
+            copy_builds(client, folder.marker.name, _chosen(read(), stack))
+    say(f"Nothing was deployed. {'A push' if settings.source else '`skep install`'} deploys a new build.")
+
+
+def _chosen(stacks: Sequence[FolderStack], name: str | None) -> list[ServiceBuild]:
+    """The builds of this stack, or of all. Raises CommandError if there are none."""
+    names = [stack.spec.name for stack in stacks]
+    if name is not None and name not in names:
+        raise CommandError(f"the folder has no stack {name}{did_you_mean(name, names)}")
+    builds = [one for one in builds_of(stacks) if name in (None, one.stack)]
+    if not builds:
+        raise CommandError(f"no service{f' of {name}' if name else ''} has `build:` without an `image`")
+    return builds
+
+
+async def _build_on_a_host(folder: Folder, builder: FolderBuilder, terminal: Terminal) -> None:
+    """Build on a host that this installation has set up. That takes no lock, since it only adds an image."""
+    async with HostVisit(folder, connected, "", locks=False) as visit:
+        await visit.add_listed()
+        states = [state for state in visit.own if state.has_engine]
+        if not states:
+            causes = visit.silent.values()
+            raise CommandError("\n".join([*causes, "no installed host answers. On new hosts, `skep install` builds"]))
+        plan = await builder.plan(states, visit.hosts, needs_all=False)
+        terminal.show({"Builds": plan.lines}, ())
+        await builder.build(visit.hosts[plan.builder])

@@ -1,0 +1,75 @@
+"""Tells the leader of the folder's builds, which it then copies to every node and keeps."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.output import plain, say
+from skep.cli.polling import poll
+from skep.installation.builds.builder import FolderBuilder
+from skep.installation.folder import Folder, display_path
+from skep.model.build_views import BuildState
+from skep.model.builds import readable
+from skep.model.folder import BUILDS_FILE
+from skep.specs.compose.builds import ServiceBuild, is_path
+from skep.specs.compose.folder import FolderStack
+
+
+def builds_of(stacks: Sequence[FolderStack]) -> list[ServiceBuild]:
+    return [build for stack in stacks for build in stack.stack.builds]
+
+
+@contextmanager
+def asking_to_commit(folder: Folder, builder: FolderBuilder) -> Iterator[None]:
+    """Ask the user to commit the record if the block changes it, also after a failure."""
+    try:
+        yield
+    finally:
+        if builder.has_recorded:
+            say(f"Commit {display_path(folder.path / BUILDS_FILE)}, which names the new builds.")
+
+
+def announce_or_warn(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:
+    """Announce the builds of an install. A failure stops nothing, because each deploy has its builds copied anyway."""
+    try:
+        if builds:
+            _announce(client, cluster, builds)
+    except CommandError as error:
+        say(f"warning: the leader was not told of the builds: {plain(str(error))}")
+
+
+def copy_builds(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:
+    """Announce the builds, and wait for their copies. Raises CommandError unless all nodes that are up have them."""
+    images = {build.image for build in builds}
+    _announce(client, cluster, builds)
+    for view in poll(client, lambda: client.get(_path(cluster)), say):
+        states = {one["image"]: one for one in view["builds"] if one["image"] in images}
+        if not any(one["state"] == BuildState.COPYING for one in states.values()):
+            break
+    failures = []
+    for image in sorted(images):
+        state = states.get(image)
+        if state and state["state"] == BuildState.READY:
+            say(plain(f"{readable(image)} is on {', '.join(state['nodes'])}"))
+        else:
+            failures.append(plain(f"{readable(image)} is not on all nodes: {state['message'] if state else 'unknown'}"))
+    if view["unreachable"]:
+        say(plain(f"These nodes get the builds once they are back: {', '.join(view['unreachable'])}"))
+    if failures:
+        raise CommandError("\n".join(failures))
+
+
+def _announce(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:
+    """Send each build with its source and commit. A URL is left out, since it may have a token."""
+    announced = [
+        {"image": build.image, "source": build.context if is_path(build.context) else "", "commit": build.record.commit}
+        for build in builds
+        if build.record
+    ]
+    next(poll(client, lambda: client.post(_path(cluster), {"builds": announced}), say))
+
+
+def _path(cluster: str) -> str:
+    return f"/v1/clusters/{quoted(cluster)}/builds"

@@ -1,0 +1,136 @@
+"""Runs the user's `docker buildx bake`.
+
+Bake reads the variables of its shell and the `.env` of its directory. So it gets only resolved keys, on its standard
+input, and runs in an empty directory.
+"""
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from skep.model.errors import RefusedError, RejectedError, shortened
+from skep.specs.compose.builds import ServiceBuild, is_path
+
+CHECK_S = 60.0
+
+_BAKE = ("docker", "buildx", "bake", "--file", "-")
+_OTHER_ENGINES = ("DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "DOCKER_DEFAULT_PLATFORM")
+_NO_BUILDX = (
+    "`docker buildx` does not run on this computer ({cause}). Install Docker's command line with its buildx plugin; "
+    "no Engine needs to run here"
+)
+
+
+def local_path(folder: Path, location: str) -> Path:
+    """The absolute form of a path in the resolved keys."""
+    return Path(os.path.normpath(folder / os.path.expanduser(location)))  # noqa: PTH111 - pathlib raises for ~unknown
+
+
+class Bake:
+    """The builds of one stack in the installation's `folder`. They share a file, since one may be another's context."""
+
+    def __init__(self, folder: Path, builds: Sequence[ServiceBuild]) -> None:
+        self._folder = folder
+        self._builds = builds
+        secrets = {key: value for build in builds for key, value in build.secrets.items()}
+        self._variables = {key: f"SKEP_BUILD_SECRET_{number}" for number, key in enumerate(secrets)}
+        self._secrets = {self._variables[key]: os.fsdecode(value) for key, value in secrets.items()}
+
+    def check(self) -> None:
+        """Raise RefusedError without buildx, or if bake does not accept the keys. This reads no context."""
+        try:
+            done = self._call([*_BAKE, "--print", "--progress=quiet"], self.file({}))
+            version = self._call(["docker", "buildx", "version"], b"") if done.returncode else done
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise RefusedError(_NO_BUILDX.format(cause=getattr(error, "strerror", None) or "no answer")) from error
+        if version.returncode:
+            raise RefusedError(_NO_BUILDX.format(cause=_text(version.stderr).partition("\n")[0]))
+        if done.returncode:
+            raise RefusedError(f"stack/{self._builds[0].stack}: bake refuses its `build` keys: {_text(done.stderr)}")
+
+    async def run(self, engine: Path, images: Mapping[str, str]) -> None:
+        """Build these services as these images, on the Engine at this socket. Bake prints its progress to stderr.
+
+        Raises RejectedError.
+        """
+        targets = [service.replace(".", "_") for service in images]  # as bake names them
+        options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
+        environment = {**self._environment(), "DOCKER_HOST": f"unix://{engine}"}
+        sys.stdout.flush()
+        with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
+            process = await asyncio.create_subprocess_exec(
+                *_BAKE, *options, "--", *targets, stdin=subprocess.PIPE, stdout=2, cwd=empty, env=environment
+            )
+            try:
+                await process.communicate(self.file(images))
+            finally:
+                if process.returncode is None:
+                    process.terminate()
+        if process.returncode:
+            raise RejectedError(f"stack/{self._builds[0].stack}: the build failed. Its output is above")
+
+    def file(self, images: Mapping[str, str]) -> bytes:
+        """The Compose file for bake. The services of `images` get those names."""
+        services = {
+            build.service: {"image": images.get(build.service, build.image), "build": self._keys(build)}
+            for build in self._builds
+        }
+        secrets = {key: {"environment": variable} for key, variable in self._variables.items()}
+        return json.dumps(_literal({"name": "skep", "services": services, "secrets": secrets})).encode()
+
+    def _keys(self, build: ServiceBuild) -> dict[str, Any]:
+        """A build's keys, with absolute paths."""
+        keys: dict[str, Any] = {**build.keys, "context": self._absolute(build.context)}
+        for key in keys.keys() & {"additional_contexts", "ssh"}:
+            keys[key] = [f"{name}={self._absolute(path)}" if path else name for name, path in keys[key].items()]
+        return keys
+
+    def _absolute(self, location: str) -> str:
+        return str(local_path(self._folder, location)) if is_path(location) else location
+
+    def _entitlements(self, services: Collection[str]) -> list[str]:
+        """The options that allow what the keys ask for. Bake would otherwise ask on the terminal."""
+        allowed: set[str] = set()
+        for build in (build for build in self._builds if build.service in services):
+            keys: Mapping[str, Any] = build.keys
+            allowed.update(keys.get("entitlements", ()))
+            if keys.get("network") == "host":
+                allowed.add("network.host")
+            if keys.get("ssh"):
+                allowed.add("ssh")
+        return [f"--allow={name}" for name in sorted(allowed)]
+
+    def _environment(self) -> dict[str, str]:
+        """The user's environment, which has the logins to registries, without all that would redirect the build."""
+        kept = {
+            name: value
+            for name, value in os.environ.items()
+            if name not in _OTHER_ENGINES and not name.startswith(("COMPOSE_", "BUILDX_BAKE_", "BUILDX_BUILDER"))
+        }
+        return {**kept, **self._secrets, "BUILDX_BAKE_ENTITLEMENTS_FS": "0"}  # each context is outside bake's directory
+
+    def _call(self, command: Sequence[str], content: bytes) -> subprocess.CompletedProcess[bytes]:
+        with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
+            environment = {**self._environment(), "DOCKER_HOST": f"unix://{empty}/none"}
+            return subprocess.run(
+                command, input=content, capture_output=True, cwd=empty, env=environment, timeout=CHECK_S, check=False
+            )
+
+
+def _literal(value: object) -> object:
+    """Escape each `$` in the values, whose variables have been replaced already."""
+    if isinstance(value, dict):
+        return {key: _literal(child) for key, child in value.items()}
+    if isinstance(value, list):
+        return [*map(_literal, value)]
+    return value.replace("$", "$$") if isinstance(value, str) else value
+
+
+def _text(output: bytes) -> str:
+    return shortened(output.decode(errors="replace").strip(), 1500)

@@ -1,0 +1,268 @@
+"""Decides which services to build, has bake build them, and keeps the folder's record."""
+
+import json
+import secrets
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from itertools import groupby
+
+from skep.installation.builds.bake import Bake, local_path
+from skep.installation.builds.leaks import leak_warnings
+from skep.installation.builds.origins import Origin, Source
+from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
+from skep.installation.hosts.host import Host
+from skep.installation.stack_files import read_records
+from skep.installation.steps import on_each_host
+from skep.installation.surroundings import BuildPlan, Console
+from skep.model.build_record import BuildRecord, encode_records, image_of
+from skep.model.durations import age_text, time_text
+from skep.model.errors import RefusedError, RejectedError, SkepError
+from skep.model.folder import BUILDS_FILE
+from skep.model.installation import HostState
+from skep.specs.compose.builds import ServiceBuild, is_path
+from skep.system.files import write_atomically
+
+
+@dataclass(frozen=True, slots=True)
+class _Due:
+    """A service to build. With `kept`, no host has that recorded build, and the same source takes its tag again."""
+
+    build: ServiceBuild
+    origin: Origin
+    kept: BuildRecord | None = None
+
+
+class FolderBuilder:
+    """Implements `Builder` for these `builds` of a folder.
+
+    digest: a hash with the installation's key.
+    builder: the setting of that name, or empty.
+    again: also build the services that have a build.
+    on_recorded: called once the record has changed.
+    """
+
+    def __init__(
+        self,
+        folder: Folder,
+        builds: Sequence[ServiceBuild],
+        console: Console,
+        digest: Callable[[bytes], str],
+        *,
+        builder: str = "",
+        again: bool = False,
+        on_recorded: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._folder = folder
+        self._builds = builds
+        self._console = console
+        self._digest = digest
+        self._setting = builder
+        self._again = again
+        self._on_recorded = on_recorded
+        self._due: list[_Due] = []
+        self._address = ""
+        self.has_recorded = False
+
+    # --- The plan
+
+    async def plan(self, states: Sequence[HostState], hosts: Mapping[str, Host], *, needs_all: bool) -> BuildPlan:
+        if not self._builds:
+            return BuildPlan()
+        present = await self._present(states, hosts)
+        lines: list[str] = []
+        refusals = [*_mixed_architectures(states)]
+        self._due = []
+        for build in self._builds:
+            source = Source(self._folder.path, build)
+            record = build.record
+            is_lost = record is not None and build.image not in present
+            if record and is_lost and self._is_recorded_source(build, record, source):
+                self._due.append(_Due(build, Origin(record.commit), record))
+                lines.append(f"{build.name}: build {record.tag} again from {_described(record)}, since no host has it")
+            elif record is None or self._again:
+                self._due.append(_Due(build, source.origin()))
+                lines += self._new_lines(self._due[-1], is_lost=is_lost)
+            elif is_lost and needs_all:
+                refusals.append(self._lost(build, record))
+            elif is_lost:
+                lines.append(f"Warning: {self._lost(build, record)}")
+            else:
+                lines.append(self._age_line(build, record, source))
+        if self._due:
+            refusals += self._obstacles(states)
+        if refusals:
+            raise RefusedError("\n".join([*refusals, "Nothing was changed."]))
+        for due in self._due:
+            lines += (f"Warning: {due.build.name}: {text}" for text in leak_warnings(self._folder.path, due.build))
+        return BuildPlan([*lines, f"The builder is {self._address}."] if self._due else lines, self._address)
+
+    async def _present(self, states: Sequence[HostState], hosts: Mapping[str, Host]) -> set[str]:
+        """The recorded images that some host has."""
+        recorded = [build.image for build in self._builds if build.record]
+        present: set[str] = set()
+
+        async def look(address: str) -> None:
+            present.update(await hosts[address].image_ids(recorded))
+
+        await on_each_host([state.address for state in states if state.has_engine and recorded], look)
+        return present
+
+    def _keys(self, build: ServiceBuild) -> str:
+        return self._digest(json.dumps(build.keys, sort_keys=True).encode())[:16]
+
+    def _is_recorded_source(self, build: ServiceBuild, record: BuildRecord, source: Source) -> bool:
+        return not record.dirty and record.keys == self._keys(build) and source.equals(record.commit)
+
+    def _new_lines(self, due: _Due, *, is_lost: bool) -> Iterator[str]:
+        build = due.build
+        effect = ". It is deployed if its image changes" if build.record and not is_lost else ""
+        yield f"{build.name}: build from {self._place(build)} ({_described(due.origin)}){effect}"
+        if build.record and is_lost:
+            yield (
+                f"Warning: {build.name}: this source may differ from that of the lost build "
+                f"({_described(build.record)}). Newer code may migrate the data"
+            )
+        if due.origin.dirty or not due.origin.commit:
+            yield f"Warning: {build.name}: a rebuild of the site cannot repeat this build. Commit the source first"
+
+    def _age_line(self, build: ServiceBuild, record: BuildRecord, source: Source) -> str:
+        age_s = time.time() - datetime.fromisoformat(record.time).timestamp()
+        line = f"{build.name}: built {age_text(age_s)} ago from {_described(record)}"
+        if record.keys != self._keys(build):
+            return f"{line}. Its `build` keys have changed since: --build builds it again"
+        is_comparable = record.commit and not record.dirty and source.origin().commit
+        if is_comparable and not source.equals(record.commit):
+            return f"{line}. The source has changed since: --build builds it again"
+        return f"{line}. --build builds it again"
+
+    def _lost(self, build: ServiceBuild, record: BuildRecord) -> str:
+        """Say why a build that no host has is not built again, and what helps."""
+        place = self._place(build)
+        if record.dirty or not record.commit:
+            cause = f"Its source was {_described(record)}. Put that source into {place}, and add --build"
+        elif record.keys != self._keys(build):
+            cause = "Its `build` keys have changed since. Put them back, or add --build to take the new ones"
+        else:
+            cause = (
+                f"Check out commit {record.commit} in {place}, without changes, or add --build to take what is there"
+            )
+        return f"{build.name}: no host has the build {record.tag}, and other code may migrate its data. {cause}"
+
+    def _obstacles(self, states: Sequence[HostState]) -> Iterator[str]:
+        """Choose the builder, and name all that would stop the due builds.
+
+        The recorded builder is preferred, since only its cache gives an unchanged source the same image.
+        """
+        usable = [state.address for state in states]
+        recorded = sorted((build.record for build in self._builds if build.record), key=lambda record: record.time)
+        choices = [self._setting] if self._setting else [*(record.builder for record in reversed(recorded)), *usable]
+        self._address = next((address for address in choices if address in usable), "")
+        if not self._address:
+            subject = f"the builder {self._setting} does not answer" if self._setting else "no host answers"
+            yield f"{subject}. Mend that, or name another host as `builder` in skep.toml"
+        for build in (due.build for due in self._due):
+            if is_path(build.context) and not local_path(self._folder.path, build.context).is_dir():
+                yield str(build.place.fault(f"the context {self._place(build)} is no folder on this computer"))
+        errors = []
+        for stack in dict.fromkeys(due.build.stack for due in self._due):
+            try:
+                self._bake(stack).check()
+            except RefusedError as error:
+                errors.append(str(error))
+        yield from dict.fromkeys(errors)
+
+    def _place(self, build: ServiceBuild) -> str:
+        """The context, for messages. A URL may have a token."""
+        return display_path(local_path(self._folder.path, build.context)) if is_path(build.context) else "its URL"
+
+    def _bake(self, stack: str) -> Bake:
+        return Bake(self._folder.path, [build for build in self._builds if build.stack == stack])
+
+    # --- The builds
+
+    async def build(self, host: Host) -> None:
+        now = datetime.now(UTC)
+        new_tag = f"b{now:%Y%m%d-%H%M%S}-{secrets.token_hex(3)}"
+        # Each service has a tag of its own, since two names may give the same repository.
+        tags = {due.build.name: f"{new_tag}{number:x}" for number, due in enumerate(self._due)}
+        images = {name: image_of(name, tag) for name, tag in tags.items()}
+        due_now = [self._with_current_origin(due) for due in self._due]
+        try:
+            await self._run_bakes(host, images)
+            ids = await host.image_ids([*images.values(), *(due.build.image for due in due_now)])
+            if absent := [name for name, image in images.items() if image not in ids]:
+                raise RejectedError(f"{host.address} does not have the image of {', '.join(absent)} after its build")
+        except SkepError as error:
+            raise RejectedError(f"{error}\nNo build was recorded, and no stack was deployed.") from error
+        records = {}
+        for due in due_now:
+            build = due.build
+            new = BuildRecord(
+                tags[build.name],
+                due.origin.commit,
+                due.origin.dirty,
+                self._keys(build),
+                host.address,
+                time_text(now.timestamp()),
+            )
+            is_same = ids.get(build.image) == ids[images[build.name]]
+            records[build.name] = await self._settle(host, due, new, is_same=is_same)
+        self._save(records)
+
+    def _with_current_origin(self, due: _Due) -> _Due:
+        """Look at the source again, since the question and the hosts' steps may have taken minutes."""
+        source = Source(self._folder.path, due.build)
+        if due.kept and not source.equals(due.kept.commit):
+            raise RefusedError(f"{due.build.name}: the source has changed since the plan. No stack was deployed")
+        return due if due.kept else replace(due, origin=source.origin())
+
+    async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:
+        async with host.engine_socket() as engine:
+            for stack, group in groupby((due.build for due in self._due), lambda build: build.stack):
+                self._console.progress(host.address, f"building stack {stack}")
+                await self._bake(stack).run(engine, {build.service: images[build.name] for build in group})
+
+    async def _settle(self, host: Host, due: _Due, new: BuildRecord, *, is_same: bool) -> BuildRecord:
+        """Give a fresh image its final tag, and return its record. An image that `is_same` keeps the recorded tag."""
+        build = due.build
+        old = build.record
+        if old is None or not (is_same or due.kept):
+            self._console.progress("", f"{build.name}: built as {new.tag}")
+            return new
+        await host.rename_image(image_of(build.name, new.tag), build.image)
+        self._console.progress(
+            "", f"{build.name}: built as {old.tag} again" if due.kept else f"{build.name}: unchanged"
+        )
+        was_repeatable = old.commit and not old.dirty and old.keys == new.keys
+        if due.kept or self._is_recorded_source(build, old, Source(self._folder.path, build)):
+            return old
+        return old if was_repeatable and new.dirty else replace(new, tag=old.tag, time=old.time)
+
+    def _save(self, records: Mapping[str, BuildRecord]) -> None:
+        """Add to the record as it is now. The entries of other services stay, since a revert may need them."""
+        before = read_records(self._folder)
+        after = {**before, **records}
+        if after != before:
+            path = self._folder.path / BUILDS_FILE
+            with writing(path):
+                write_atomically(path, encode_records(after), sync=True, mode=PUBLIC_MODE)
+            self.has_recorded = True
+            self._on_recorded()
+
+
+def _described(origin: Origin | BuildRecord) -> str:
+    if not origin.commit:
+        return "a source outside of git"
+    return f"commit {origin.commit[:12]}" + (" with uncommitted changes" if origin.dirty else "")
+
+
+def _mixed_architectures(states: Collection[HostState]) -> Iterator[str]:
+    kinds = dict.fromkeys(state.architecture for state in states)
+    if len(kinds) > 1:
+        groups = (f"{kind} ({', '.join(s.address for s in states if s.architecture == kind)})" for kind in kinds)
+        yield (
+            f"a build runs on one architecture, but the hosts have {' and '.join(groups)}. "
+            "Push an image for both to a registry, and replace `build` by `image`"
+        )

@@ -1,0 +1,73 @@
+"""Asks git which commit a build's source is at."""
+
+import os
+import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from skep.installation.builds.bake import local_path
+from skep.model.folder import BUILDS_FILE, MARKER_FILE
+from skep.specs.compose.builds import ServiceBuild, is_path
+
+GIT_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The commit that is checked out, and whether the source differs from it. `commit` is empty outside of git."""
+
+    commit: str = ""
+    dirty: bool = False
+
+
+class Source:
+    """The files that a build reads: its contexts and its Dockerfile.
+
+    Only those count, so a commit that changes other files leaves the source as it was. Files that git ignores do not
+    count, nor do those that an install writes into a `folder` within the context.
+    """
+
+    def __init__(self, folder: Path, build: ServiceBuild) -> None:
+        keys: Mapping[str, Any] = build.keys
+        self._folder = folder
+        self._context = local_path(folder, build.context) if is_path(build.context) else None
+        further = keys.get("additional_contexts", {}).values()
+        self._paths = [local_path(folder, path) for path in further if path and is_path(path)]
+        if self._context:
+            self._paths += [self._context, self._context / keys.get("dockerfile", "Dockerfile")]
+
+    def origin(self) -> Origin:
+        commit = (self._git("rev-parse", "--verify", "HEAD") or "").strip()
+        if not commit or not self._git("ls-files", "--", "."):  # a repository further up may ignore the context
+            return Origin()
+        return Origin(commit, dirty=not self.equals(commit))
+
+    def equals(self, commit: str) -> bool:
+        """Whether the files are those of this commit. False if git cannot tell, as for a path in another repository."""
+        top = self._git("rev-parse", "--show-toplevel")
+        if not (commit and top):
+            return False
+        own = (self._folder.resolve() / name for name in (BUILDS_FILE, MARKER_FILE))
+        paths = [f":(literal){os.path.realpath(path)}" for path in self._paths]
+        paths += [f":(literal,exclude){path}" for path in own if path.is_relative_to(top.removesuffix("\n"))]
+        changed = self._git("diff", "--name-only", commit, "--", *paths)
+        untracked = self._git("ls-files", "--others", "--exclude-standard", "--", *paths)
+        return changed == "" and untracked == ""
+
+    def _git(self, *arguments: str) -> str | None:
+        """The output of git in the context, or None if it fails."""
+        if self._context is None:
+            return None
+        environment = {name: value for name, value in os.environ.items() if name not in _SET_IN_HOOKS}
+        try:
+            done = subprocess.run(
+                ["git", *arguments], cwd=self._context, env=environment, capture_output=True, check=True, timeout=GIT_S
+            )
+        except (OSError, subprocess.SubprocessError):
+            return None
+        return os.fsdecode(done.stdout)
+
+
+_SET_IN_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")

@@ -1,0 +1,88 @@
+"""The folder's record of its builds, `builds.json`. The laptop writes it, and the server's source reads it too."""
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from datetime import datetime
+
+from skep.model.builds import BUILD_PREFIX
+from skep.model.errors import Fault, InvalidError
+from skep.model.folder import BUILDS_FILE
+from skep.model.user_text import decode
+
+FORMAT = 1
+
+UNBUILT = "unbuilt"
+"""The tag of a service without a record. It is planned, and never deployed."""
+
+_PATTERNS = {
+    "tag": r"\w[\w.-]{0,127}",
+    "commit": r"(?:[0-9a-f]{40}|[0-9a-f]{64})?",
+    "keys": r"\w*",
+    "builder": r"[0-9a-f.:]*",
+    "time": r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ",
+}
+_RESTORE = "skep writes this file: restore it from version control. In a merge, keep each service's later build"
+
+
+@dataclass(frozen=True, slots=True)
+class BuildRecord:
+    """The current build of a service. The field names are the stored format.
+
+    commit: that of the source, or empty if git does not have the source. dirty: the source differed from that commit.
+    keys: a digest of the service's `build` keys. builder: a host's address. time: in UTC, as ISO 8601.
+    """
+
+    tag: str
+    commit: str
+    dirty: bool
+    keys: str
+    builder: str
+    time: str
+
+
+Records = Mapping[str, BuildRecord]
+"""The records by `STACK/SERVICE`."""
+
+
+def image_of(name: str, tag: str) -> str:
+    """The image of the build `STACK/SERVICE`. Two names may share a repository, since no two builds share a tag."""
+    parts = ("-".join(re.findall(r"[a-z0-9]+", part.lower())) or "service" for part in name.split("/"))
+    return f"{BUILD_PREFIX}{'/'.join(parts)}:{tag}"
+
+
+def encode_records(records: Records) -> bytes:
+    builds = {name: asdict(records[name]) for name in sorted(records)}
+    return json.dumps({"format": FORMAT, "builds": builds}, indent=2).encode() + b"\n"
+
+
+def decode_records(content: bytes) -> dict[str, BuildRecord]:
+    """Read the file's content. Raises InvalidError if it is damaged, or of a newer format."""
+    try:
+        document = json.loads(decode(content))
+    except (ValueError, RecursionError):
+        raise _invalid(f"is not JSON. {_RESTORE}") from None
+    match document:
+        case {"format": int(number)} if number > FORMAT:
+            raise _invalid(f"has format {number}, and this skep reads up to {FORMAT}: upgrade skep")
+        case {"format": int(), "builds": dict(builds)}:
+            return {name: _record(name, fields) for name, fields in builds.items()}
+    raise _invalid(f"is damaged. {_RESTORE}")
+
+
+def _record(name: str, fields: object) -> BuildRecord:
+    if not isinstance(fields, dict) or not isinstance(fields.get("dirty"), bool):
+        raise _invalid(f"is damaged. {_RESTORE}", name)
+    for key, pattern in _PATTERNS.items():
+        if not (isinstance(fields.get(key), str) and re.fullmatch(pattern, fields[key], re.ASCII)):
+            raise _invalid(f"is missing or invalid. {_RESTORE}", f"{name}.{key}")
+    try:
+        datetime.fromisoformat(fields["time"])
+    except ValueError:
+        raise _invalid(f"is no time. {_RESTORE}", f"{name}.time") from None
+    return BuildRecord(dirty=fields["dirty"], **{key: fields[key] for key in _PATTERNS})
+
+
+def _invalid(message: str, path: str = "") -> InvalidError:
+    return InvalidError([Fault(message, path, BUILDS_FILE)])

@@ -1,0 +1,197 @@
+"""Resolves the `build` keys of an installation's services, and gives each such service the image of its record.
+
+`docker buildx bake` implements and validates the keys. This module only merges them, and fills in what bake would take
+from its working directory or its shell. It never reads a context, which the server does not have.
+"""
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import reduce
+from typing import Any
+
+from skep.model.build_record import UNBUILT, BuildRecord, image_of
+from skep.model.errors import Fault
+from skep.model.folder import BUILDS_FILE
+from skep.model.json import JsonObject
+from skep.model.stack import StackData
+from skep.specs.compose.bodies import Namespace
+from skep.specs.compose.host import Host
+from skep.specs.compose.merge import ComposeMerger
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.shapes import Context, Section, Shape, list_of, literal_text, pairs, text
+from skep.specs.compose.yaml_tree import Node
+
+_NO_PATH = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/|service:")
+_LEFT_OUT = {
+    "tags": "skep names each build itself",
+    "platforms": "the hosts' own platform is built",
+    "provenance": "an attestation would make each build differ from the last",
+    "sbom": "an attestation would make each build differ from the last",
+    "x-bake": "skep decides where a build goes",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceBuild:
+    """A service that is built from source.
+
+    keys: its `build` in the long form. Relative paths begin in the reader's directory.
+    secrets: the values of the secrets that the keys name.
+    record: None if it has never been built.
+    """
+
+    stack: str
+    service: str
+    keys: JsonObject = field(repr=False)
+    record: BuildRecord | None
+    place: Place
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+
+    @property
+    def name(self) -> str:
+        return f"{self.stack}/{self.service}"
+
+    @property
+    def context(self) -> str:
+        return str(self.keys["context"])
+
+    @property
+    def image(self) -> str:
+        return image_of(self.name, self.record.tag if self.record else UNBUILT)
+
+
+@dataclass(frozen=True, slots=True)
+class _Written:
+    """The `build` of one file, still unread: beside an `image` it may have any content."""
+
+    node: Node = field(compare=False, repr=False)
+    place: Place = field(compare=False)
+    context: Context = field(compare=False, repr=False)
+
+
+def is_path(location: str) -> bool:
+    """Whether a context is on this computer, and is no URL and no other service."""
+    return not _NO_PATH.match(location)
+
+
+def build_key(node: Node, place: Place, context: Context) -> list[_Written] | None:
+    """The shape of `build`. It returns a list, so that merging files keeps the key of each."""
+    if context.report.reads_builds:
+        return [_Written(node, place, context)]
+    context.report.warn(place, "ignored: skep builds images only for an installation; build and push the image first")
+    return None
+
+
+def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
+    """The builds of the active services, without their secrets. Each of these services gets its `image`, in place."""
+    builds = []
+    for name, service in namespace.project.section("services").items():
+        if "build" not in service.places or host.records is None:
+            continue
+        place = service.at("build")
+        if "image" in service.places:
+            namespace.report.warn(place, "ignored: a service with an image is never built; to build it, remove `image`")
+            continue
+        keys = _resolved(service.get("build", ()), host.directory, namespace.report)
+        build = ServiceBuild(namespace.stack, name, keys, host.records().get(f"{namespace.stack}/{name}"), place)
+        service.put("image", build.image, place)
+        builds.append(build)
+    return builds
+
+
+def unbuilt_faults(builds: Sequence[ServiceBuild], then: str) -> tuple[Fault, ...]:
+    """A fault for each service without a record, for a deploy that cannot build. `then` ends the advice."""
+    return tuple(
+        build.place.fault(f"{BUILDS_FILE} records no build of it. Run `skep build {build.stack}`, {then}")
+        for build in builds
+        if build.record is None
+    )
+
+
+def secrets_of(build: ServiceBuild, namespace: Namespace, secrets: Sequence[StackData]) -> dict[str, bytes]:
+    """The values of the top-level secrets that a build names, by their keys."""
+    contents = {secret.name: secret.content for secret in secrets}
+    named: Any = build.keys.get("secrets", ())
+    values = {}
+    for key in (str(entry.get("source")) if isinstance(entry, dict) else str(entry) for entry in named):
+        content = contents.get(namespace.name(key, namespace.use("secrets", key, build.place)))
+        if content is not None and b"\0" not in content:
+            values[key] = content
+        elif key in namespace.project.section("secrets"):
+            namespace.report.error(build.place, f"the secret {key} must be text, from a file or a variable")
+    return values
+
+
+def _resolved(layers: Sequence[_Written], directory: str, report: Report) -> JsonObject:
+    """Merge the keys of all files. The default context is the folder of the first one."""
+    sections = []
+    for layer in layers:
+        shape = _keys(posixpath.relpath(layer.context.directory, directory))
+        sections.append(layer.context.read(shape, layer.node, layer.place) or Section(layer.place))
+    merged = reduce(ComposeMerger(report).service, sections, Section(Place()))
+    default = posixpath.relpath(layers[0].context.directory, directory) if layers else "."
+    return {"context": default, **merged}
+
+
+def _keys(directory: str) -> Shape:
+    """The shape of one file's `build`, whose paths begin in `directory`."""
+
+    def located(written: str) -> str:
+        if not is_path(written) or written.startswith(("/", "~")):
+            return written
+        path = posixpath.normpath(posixpath.join(directory, written))
+        return path if is_path(path) and not path.startswith("~") else f"./{path}"
+
+    def location(node: Node, place: Place, context: Context) -> str:
+        return located(text(node, place, context))
+
+    def locations(node: Node, place: Place, context: Context) -> Section:
+        section: Section = pairs(text)(node, place, context)
+        section.update({name: located(written) for name, written in section.items() if written})
+        return section
+
+    shapes = {
+        **dict.fromkeys(("dockerfile", "dockerfile_inline", "target", "network"), text),
+        **dict.fromkeys(("additional_contexts", "ssh"), locations),
+        "context": location,
+        "args": _arguments,
+        "labels": pairs(literal_text),
+        "secrets": list_of(_as_written),
+    }
+
+    def read(node: Node, place: Place, context: Context) -> Section:
+        if isinstance(node.value, str):
+            return Section(place, context=located(node.value))
+        section = Section(place)
+        for key, child in context.entries(node, place, "a path or a mapping"):
+            if key in _LEFT_OUT:
+                context.report.warn(place.child(key, child.line), f"ignored: {_LEFT_OUT[key]}")
+            elif (child.value is not None or child.tag) and not key.startswith("x-"):
+                context.read_into(section, key, shapes.get(key, _as_written), child)
+        return section
+
+    return read
+
+
+def _arguments(node: Node, place: Place, context: Context) -> Section:
+    """The `args`. One without a value takes the stack's variable, and otherwise keeps the Dockerfile's default."""
+    section: Section = pairs(literal_text, missing=None)(node, place, context)
+    section.update({name: context.variable(name, section.at(name)) for name in section if section[name] is None})
+    return section.without(*(name for name in section if section[name] is None))
+
+
+def _as_written(node: Node, place: Place, context: Context) -> object:
+    """Any value, as JSON."""
+    if isinstance(node.value, list):
+        return list_of(_as_written)(node, place, context)
+    if isinstance(node.value, dict):
+        section = Section(place)
+        for key, child in context.entries(node, place):
+            context.read_into(section, key, _as_written, child)
+        return section
+    if node.value in ("true", "false"):
+        return node.value == "true"
+    is_number = node.plain and re.fullmatch(r"-?[1-9][0-9]{0,17}|0", node.value or "")
+    return int(node.value or "") if is_number else node.value
