@@ -1,0 +1,76 @@
+"""The real bake builds on a bare host, through the sudo user's login, with the keys as skep has resolved them."""
+
+import json
+import shutil
+
+import pytest
+
+from tests.e2e.laptop import Laptop
+
+pytestmark = pytest.mark.docker
+
+STACK = """
+services:
+  base:
+    build: {context: ../../../shop, target: base}
+    deploy: {replicas: 0}
+  web.1:
+    build:
+      context: ../../../shop
+      target: web
+      args: [PRICE=$$5 $$HOME, FROM_ENV, FROM_SHELL]
+      additional_contexts: {extra: ./extra, first: "service:base"}
+      secrets: [token]
+      network: host
+      shm_size: 64m
+      pull: false
+    stop_grace_period: 0s
+secrets:
+  token: {file: ../../secrets/token.age}
+"""
+DOCKERFILE = """
+FROM scratch AS base
+COPY busybox /bin/sh
+RUN ["/bin/sh", "-c", "echo base > /base"]
+FROM first AS web
+ARG PRICE FROM_ENV FROM_SHELL=default
+COPY busybox /bin/cat
+COPY --from=extra note /
+RUN --mount=type=secret,id=token t=$(cat /run/secrets/token); echo "$PRICE|$FROM_ENV|$FROM_SHELL|${#t}" > /facts
+COPY busybox /bin/sleep
+CMD ["sleep", "9999"]
+"""
+
+
+def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Laptop) -> None:
+    [host] = laptop.boot(1)
+    laptop.init()
+    laptop.skep("secret", "set", "token", text="hunter2")
+    laptop.write("stacks/shop/compose.yaml", STACK)
+    laptop.write("stacks/shop/.env", "FROM_ENV=file")
+    laptop.write("stacks/shop/extra/note", "note")
+    laptop.write("../shop/Dockerfile", DOCKERFILE)
+    shutil.copy(str(shutil.which("busybox")), laptop.network.home / "shop")
+    laptop.add_buildx()
+
+    def tag() -> str:
+        return str(json.loads((laptop.folder / "builds.json").read_text())["builds"]["shop/web.1"]["tag"])
+
+    def container() -> str:
+        return host.run("docker ps --quiet --filter name=shop_web").strip()
+
+    laptop.install(FROM_SHELL="shell", DOCKER_CONTEXT="other", BUILDX_BUILDER="other")
+    assert host.run(f"docker exec {container()} cat /base /facts /note") == "base\n$5 $HOME|file|default|7\nnote"
+    first = (tag(), container())
+    assert "shop/web.1: built " in laptop.install()
+    laptop.install("--build")
+    assert (tag(), container()) == first
+
+    laptop.write("../shop/Dockerfile", "RUN exit 3", append=True)
+    assert "the build failed" in laptop.install("--build", exits=1)
+    laptop.write("../shop/Dockerfile", f"{DOCKERFILE}ENV NEW=1")
+    assert "Commit builds.json" in laptop.skep("build", "shop")
+    assert tag() != first[0] and container() == first[1]
+    laptop.install()
+    assert container() not in ("", first[1])
+    assert "hunter2" not in laptop.screen
