@@ -19,6 +19,7 @@ from skep.controller.operations.drain_queue import LABEL_MARK, MARK
 from skep.controller.repository.records import RESTORED_PATH
 from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
+from skep.model.build_views import KnownBuilds
 from skep.model.doctor import CheckupRecord
 from skep.model.hosts import HostRecord
 from skep.model.installation import Login, Stamp
@@ -62,6 +63,7 @@ KINDS: Mapping[str, type | None] = {
     documents.DOCTOR_SCHEDULES_PATH: ScheduleStart,
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
     documents.REBUILDS_PATH: Rebuild,
+    documents.BUILDS_PATH: KnownBuilds,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.PAUSES_PATH + _SITE: PauseRecord,

@@ -73,6 +73,7 @@ VIEWER_ROUTES = (
     "GET /v1/overview/stream",
     "GET /v1/clusters",
     "GET /v1/clusters/{name}/export",
+    "GET /v1/clusters/{name}/builds",
     "GET /v1/nodes",
     "GET /v1/jobs",
     "GET /v1/urls",

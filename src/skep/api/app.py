@@ -18,6 +18,7 @@ from skep.api.listeners.web_server import WebServer
 from skep.api.listing import Listing
 from skep.api.revocations import Revocations
 from skep.api.routes.backups import backups_router
+from skep.api.routes.builds import builds_router
 from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
@@ -120,6 +121,7 @@ def _routers(
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/clusters", doctor_router(plane.doctor)
     yield "/v1/clusters", cleaning_router(plane.disks)
+    yield "/v1/clusters", builds_router(plane.builds)
     yield "/v1/clusters", maintenance_router(plane.maintenance)
     yield "/v1/urls", urls_router(plane.urls)
     yield "/v1/nodes", nodes_router(plane.nodes)

@@ -10,6 +10,7 @@ from skep.cli.domain_lines import outage_text
 from skep.cli.output import INDENT, Table, localised, moment, plain
 from skep.cli.schedule_tables import planned_run
 from skep.cli.tables import View, service_state
+from skep.model.builds import readable
 
 # --- Plans
 
@@ -174,7 +175,7 @@ def services(found: Sequence[View]) -> Table:
     rows = tuple(
         (
             service["name"],
-            service["image"],
+            readable(service["image"]),
             f"{service['ready']}/{service['desired']}",
             "Degraded" if service["state"] == "ready" and outage_text(service) else service_state(service["state"]),
             ",".join(
@@ -207,7 +208,7 @@ def replicas(found: Sequence[View], no_trunc: bool) -> Table:
 
 def _short_image(image: str) -> str:
     """An image without its digest, or the start of its ID."""
-    return image.removeprefix("sha256:")[:12] if image.startswith("sha256:") else image.partition("@")[0]
+    return image.removeprefix("sha256:")[:12] if image.startswith("sha256:") else readable(image.partition("@")[0])
 
 
 # --- History

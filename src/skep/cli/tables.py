@@ -7,6 +7,7 @@ from typing import Any
 from skep.cli.domain_lines import RESULTS, domains, domains_of, outage_text, results_text
 from skep.cli.output import Table, age, localised, moment, plain, soon
 from skep.cli.schedule_tables import schedule_facts
+from skep.model.builds import readable
 from skep.model.phrases import LEADER, LIVES_ELSEWHERE, WAITS, blamed_service, cause_of_wait, hides_count
 
 View = Mapping[str, Any]
@@ -223,7 +224,7 @@ def builds(view: View) -> str:
 NAME: Column = ("NAME", lambda view: view["name"])
 KIND: Column = ("KIND", lambda view: view["kind"])
 ROLE: Column = ("ROLE", lambda view: view["role"])
-IMAGE: Column = ("IMAGE", lambda view: view["image"])
+IMAGE: Column = ("IMAGE", lambda view: readable(view["image"]))
 BUILD: Column = ("BUILD", builds)
 CLUSTER: Column = ("CLUSTER", lambda view: view["cluster"])
 READY: Column = ("READY", lambda view: f"{count_text(view['ready'], view)}/{view['desired']}")
@@ -450,7 +451,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Name", view["name"]),
         ("Kind", view["kind"] + (f" ({view['role']})" if view["role"] else "")),
         ("Cluster", view["cluster"]),
-        ("Image", view["image"]),
+        ("Image", readable(view["image"])),
         ("Build", builds(view)),
         ("Stack", view.get("stack", "")),
         ("Ready", f"{count_text(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),

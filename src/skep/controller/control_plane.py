@@ -46,6 +46,7 @@ class ControlPlane:
         self.exec = core.exec
         self.client_logins = core.client_logins
         self.pins = core.pins
+        self.builds = core.builds
         self.runs = core.runs
         self.run_logs = core.run_logs
         self.schedules = core.schedules

@@ -266,12 +266,17 @@ class _ImageSettings(Struct, rename="pascal"):
     volumes: dict[str, Any] | None = None
 
 
+class _RootFs(Struct, rename="pascal"):
+    layers: list[str] | None = None
+
+
 class ImageDetails(Struct, rename="pascal"):
     """GET /images/NAME/json."""
 
     id: str
     config: _ImageSettings | None = None
     repo_digests: list[str] | None = None
+    root_fs: _RootFs | None = field(name="RootFS", default=None)
     os: str = ""
     architecture: str = ""
 
@@ -315,7 +320,10 @@ def read_image(answer: ImageDetails) -> Image:
     digests = tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>"))
     is_containerd = any(digest.endswith(f"@{answer.id}") for digest in digests)
     volumes = tuple(answer.config.volumes or ()) if answer.config else ()
-    return Image(answer.id, (), digests, volumes) if is_containerd else Image(answer.id, digests, (), volumes)
+    layers = tuple(answer.root_fs.layers or ()) if answer.root_fs else ()
+    if is_containerd:
+        return Image(answer.id, (), digests, volumes, layers)
+    return Image(answer.id, digests, (), volumes, layers)
 
 
 class ImageAnswer(Struct, rename="pascal"):
@@ -376,12 +384,18 @@ class ProgressLine(Struct):
     """One value of a progress stream: pull, import, load."""
 
     status: str = ""
+    stream: str = ""
     error: str = ""
     detail: _StreamDetail | None = field(name="errorDetail", default=None)
 
     @property
     def failure(self) -> str:
-        """The error message, or empty. Falls back to `errorDetail`, because `error` is deprecated."""
+        """The error message, or empty. Falls back to `errorDetail`, because `error` is deprecated.
+
+        The containerd store reports a loaded image that it cannot unpack, as on a full disk, only in the text.
+        """
+        if self.stream.startswith("Error unpacking image"):
+            return self.stream.strip()
         if self.error or self.detail is None:
             return self.error
         return self.detail.message or "no reason given"

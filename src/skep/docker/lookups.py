@@ -10,6 +10,7 @@ from urllib.parse import quote
 from skep.docker import decode
 from skep.docker.connection import Connection, Lane, refusal_of
 from skep.docker.registry_auth import Credentials
+from skep.model.builds import is_build
 from skep.model.engine import Image, PinnedImage, platform
 from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
 from skep.model.images import HUB, is_id, registry_host, repository, unaliased
@@ -109,11 +110,11 @@ class LookupCalls:
     async def _manifest(
         self, image: str, login: str | None = None, *, insist: bool = False
     ) -> decode.ManifestAnswer | None:
-        """The image's manifest, or None for an image ID or an image that the registry lacks. Raises RegistryError.
+        """The image's manifest, or None for an ID, a build or an image that the registry lacks. Raises RegistryError.
 
         An image that may run without a registry does not wait for a silent one again and again, unless `insist` is set.
         """
-        if is_id(image):
+        if is_id(image) or is_build(image):
             return None
         local = None
         registry = registry_host(image)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from skep.model.builds import is_build
 from skep.ports import Clock
 
 DOCKER_HUB = "https://index.docker.io/v1/"
@@ -50,7 +51,7 @@ def registry_of(image: str) -> str:
 
 async def credentials(folder: Path | None, image: str) -> Credentials:
     """The credentials for an image's registry. Never raises, because an anonymous pull may work."""
-    if folder is None:
+    if folder is None or is_build(image):
         return ANONYMOUS
     registry = registry_of(image)
     config = folder / "config.json"

@@ -35,6 +35,7 @@ class Keep(StrEnum):
     REVISION = "revision"
     SERVICE = "service"
     HELPER = "helper"
+    RECENT_BUILD = "recent-build"
     NO_REGISTRY = "no-registry"
     UNKNOWN = "unknown"
     """A registry did not say whether it has the image."""

@@ -266,13 +266,14 @@ class Image:
     """An image on an engine. `digests` are `name@sha256:…` from a registry; a local-only image has none.
 
     `unconfirmed` are the digests of the containerd image store, which also gives one to built and loaded images.
-    `volumes` are the paths of its `VOLUME` instructions.
+    `volumes` are the paths of its `VOLUME` instructions. `layers` hash its files, and are the same in both stores.
     """
 
     id: str
     digests: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
+    layers: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def is_built(self) -> bool:

@@ -19,6 +19,8 @@ class GapKind(StrEnum):
     CONFIG = "config"
     NETWORK = "network"
     IMAGE = "image"
+    SOURCE = "source"
+    """The source of a build. The build comes back, but only if its source is at hand."""
 
 
 @dataclass(frozen=True, slots=True)

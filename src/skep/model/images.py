@@ -3,6 +3,8 @@
 import re
 from typing import Literal
 
+from skep.model.builds import is_build
+
 HUB = "docker.io"
 
 EXAMPLE_IMAGE = "skep/web:1"
@@ -80,10 +82,10 @@ def registry_host(image: str) -> str:
 
 
 def alias(image: str) -> str:
-    """A second name that no registry is asked for. Empty for IDs, digests and names that do not fit into a path."""
+    """A second name that no registry is asked for. Empty for IDs, digests, builds and names that fit no path."""
     host = registry_host(image)
     name = normal(image)
-    if "@" in name or is_id(name) or not _PLAIN_HOST.fullmatch(host):
+    if "@" in name or is_id(name) or is_build(name) or not _PLAIN_HOST.fullmatch(host):
         return ""
     made = f"{ALIAS_PREFIX}{host.replace(':', _PORT)}/{name.removeprefix(f'{host}/')}"
     return made if len(made.rpartition(":")[0]) <= _NAME_MAX else ""

@@ -16,6 +16,7 @@ from typing import Any, TypeVar, get_type_hints
 import msgspec
 
 from skep.model.alerts import Outbox
+from skep.model.build_views import KnownBuilds
 from skep.model.delivery import Delivery
 from skep.model.doctor import CheckupRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
@@ -290,6 +291,9 @@ MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
+BUILDS_PATH = "builds/"
+"""The prefix of a cluster's KnownBuilds."""
+
 REBUILDS_PATH = "rebuilds/"
 """The prefix of a cluster's Rebuild."""
 
@@ -397,6 +401,7 @@ Document = (
     | UpkeepRecord
     | RepositoryAccess
     | Rebuild
+    | KnownBuilds
     | ExpectedServers
     | PauseRecord
     | DataDrain

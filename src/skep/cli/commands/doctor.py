@@ -41,10 +41,18 @@ def doctor(client: Client, name: str, form: str) -> None:
 
 
 def _gap_lines(gaps: list[View]) -> list[str]:
+    lost = [gap for gap in gaps if gap["kind"] != "source"]
+    sources = [gap for gap in gaps if gap["kind"] == "source"]
+    return [
+        *_gap_table("After the loss of all hosts, this will not come back:", lost),
+        *_gap_table("A rebuild needs `docker buildx`, and these sources:", sources),
+    ]
+
+
+def _gap_table(heading: str, gaps: list[View]) -> list[str]:
     rows = tuple(
         (gap["kind"], gap["name"], ",".join(gap["services"]), f"{gap['detail']}; {gap['advice']}") for gap in gaps
     )
-    heading = "After the loss of all hosts, this will not come back:"
     return ["", heading, *show_whole(Table(("KIND", "NAME", "SERVICES", "DETAIL"), rows))] if gaps else []
 
 

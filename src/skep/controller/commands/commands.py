@@ -60,6 +60,7 @@ class Commands:
         admitted = await self._intake.admit(files, options)
         specs = admitted.specs
         warnings = await self._intake.check_images_and_hosts(admitted, options)
+        await self._intake.require_builds(admitted)
         of_data = await self._intake.data_notes(admitted)
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
         apply = partial(self._apply_one, admitted, by, options)

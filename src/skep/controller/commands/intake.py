@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.builds.builds import Builds
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.checks import HostChecks
 from skep.controller.kinds.handler import Candidate, KindHandler
@@ -48,6 +49,7 @@ class Intake:
     checks: Checks
     hosts: HostGroups
     second_names: Callable[[], Mapping[str, str]]
+    builds: Builds
 
     async def admit(self, files: Sequence[SourceFile], options: ApplyOptions) -> Admitted:
         """Parse and validate the files, and check them against existing objects."""
@@ -83,6 +85,16 @@ class Intake:
         if faults:
             raise InvalidError(faults)
         return await HostChecks(self.hosts).check(parsed, adopt=options.adopt)
+
+    async def require_builds(self, admitted: Admitted) -> None:
+        """Refuse the builds that no node has. A plan does not call this, because it comes before the build."""
+        faults = [
+            replace(fault, file=source.file, line=admitted.candidates[source.spec.key].line_of(fault.path))
+            for source in admitted.parsed
+            for fault in await self.builds.faults(source.spec)
+        ]
+        if faults:
+            raise InvalidError(faults)
 
     async def data_notes(self, admitted: Admitted) -> Notes:
         """Say what the specs mean for data and for networks. Call this before they are stored."""

@@ -20,6 +20,7 @@ from skep.controller.runs.runs import Runs
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
+from skep.model.builds import is_build
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.images import is_id, unaliased
 from skep.model.lifecycle import Stop, Verb
@@ -296,7 +297,7 @@ class Lifecycle:
         image = target.record.image
         if seen and isinstance(seen.actuator, ContainerActuator):
             return tuple(filter(None, [pace_on_engines(spec)]))
-        is_exact = "@" in image or is_id(image) or unaliased(image) != image
+        is_exact = "@" in image or is_id(image) or is_build(image) or unaliased(image) != image
         loose = f"image {spec.image} has no digest, so each node starts the build that it has under this tag"
         return tuple(filter(None, (pace(spec), "" if is_exact else loose)))
 

@@ -5,16 +5,19 @@ A sweep stores nothing. Each removal is complete in itself, so the next sweep co
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from urllib.parse import urlsplit
 
+from skep.controller.builds.builds import Builds
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.status.replica_views import names_of
+from skep.model.builds import is_build
 from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage
 from skep.model.engine import ClusterKind, Node
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
@@ -84,6 +87,7 @@ class ImageSweeper:
     static: StaticClusters
     engines: NodeEngines
     stored: StoredNeeds
+    builds: Builds
 
     async def sites(self, cluster: str) -> list[Site]:
         """All nodes or engines in any state, sorted by name."""
@@ -107,7 +111,8 @@ class ImageSweeper:
         """Yield each image, oldest first, once it is kept or removed. The caller may stop at any image."""
         engine = await self._engine(site)
         held = images.oldest_first(await engine.images())
-        needs = await self._needs(site, engine)
+        read_needs = partial(self._needs, site, engine, held, dry_run=dry_run)
+        needs = await read_needs()
         answers: dict[str, str | RegistryError] = {}
         for image in held:
             # A deploy may begin at any time, so the last thing before a removal is to read the needs again.
@@ -120,7 +125,7 @@ class ImageSweeper:
                 elif decision or dry_run or are_needs_fresh:
                     break
                 else:
-                    needs = await self._needs(site, engine)
+                    needs = await read_needs()
                     are_needs_fresh = True
             reason_to_keep = decision
             if not (reason_to_keep or dry_run):
@@ -136,8 +141,10 @@ class ImageSweeper:
             raise RefusedError(f"{engine.endpoint} is not the engine of node {site.name}. Check node_endpoint")
         return engine
 
-    async def _needs(self, site: Site, engine: Engine) -> list[NeededImage]:
-        """The images that the site's containers, its Swarm's services and all stored specs need.
+    async def _needs(
+        self, site: Site, engine: Engine, held: Sequence[HeldImage], *, dry_run: bool
+    ) -> list[NeededImage]:
+        """The images that the site's containers, its Swarm's services and all stored specs need, and recent builds.
 
         The specs are read last, because a deploy begins there.
         """
@@ -149,6 +156,8 @@ class ImageSweeper:
             except UnavailableError:
                 self.clusters.doubt(site.cluster)
                 raise
+        builds = [tag for image in held for tag in image.tags if is_build(tag)]
+        needs += await self.builds.recent(site.cluster, builds, dry_run=dry_run)
         return images.by_reason([*needs, *await self.stored.all()])
 
 

@@ -84,7 +84,12 @@ class BackupFeature(Feature):
         jobs.listeners.append(self.searches.note)
         self.last_good = self._problems.last_good
         self.gaps = GapFinder(
-            core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None
+            core.catalog,
+            core.topology,
+            core.repositories,
+            self.last_good,
+            options.installed is not None,
+            core.builds.known,
         )
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         retentions = Retentions(core.catalog, policies, core.stack_records, records, jobs, events, clock, world.rng)

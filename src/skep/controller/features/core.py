@@ -7,6 +7,7 @@ from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.guard import hold_of_run
 from skep.controller.backups.marks import Marks
+from skep.controller.builds.builds import BuildParts, Builds
 from skep.controller.clusters.identities import Identities
 from skep.controller.clusters.topology import Topology
 from skep.controller.features.dependencies import Dependencies, Options
@@ -83,6 +84,7 @@ class Core(Feature):
         self.pause = SitePause(self.store, world.clock)
         self.schedulers: list[Scheduler] = []
         self._build_state(world, options)
+        self.builds = Builds(self._parts_of_builds(world))
         self._build_jobs(world, options)
         self._build_status(world, options)
         configured = {*options.doctor, *options.clean_images, *world.node_endpoints, *world.shared_volumes}
@@ -118,6 +120,20 @@ class Core(Feature):
         self.node_engines = engines
         self.pins = Pins(
             store, catalog, clusters, self.event_log, engines.if_known, engines.machine_of, world.shared_volumes
+        )
+
+    def _parts_of_builds(self, world: Dependencies) -> BuildParts:
+        return BuildParts(
+            self.store,
+            self.catalog,
+            self.topology,
+            world.clusters,
+            world.static,
+            self.node_engines.of_node,
+            self.supervisor,
+            self.event_log,
+            world.wakeups,
+            world.clock,
         )
 
     def _build_jobs(self, world: Dependencies, options: Options) -> None:

@@ -32,7 +32,7 @@ class DoctorFeature(Feature):
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
-        sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs)
+        sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs, core.builds)
         gauge = DiskGauge(core.node_facts)
         login_for = core.client_logins.for_image
         show = core.status.monitor.set_disks

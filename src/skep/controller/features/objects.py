@@ -84,7 +84,7 @@ class Objects:
         self.service_changes = ServiceChanges(catalog)
         self.stack_gates = stacks.gates
         self.trials = stacks.trials
-        intake = Intake(core.kinds, checks, core.hosts, core.status.second_names)
+        intake = Intake(core.kinds, checks, core.hosts, core.status.second_names, core.builds)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
         self.commands = Commands(intake, writer, core.homes, drains.volumes)
         self.lifecycle = Lifecycle(core.kinds, writer, core.runs, core.mounts, core.previous_logs)
@@ -128,7 +128,9 @@ class Objects:
         drivers = ObjectDrivers(clusters, static, core.node_engines.if_known)
         objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
         surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
-        images = StackImages(core.observations, core.client_logins, RecentImages(world.clock, core.group_images))
+        images = StackImages(
+            core.observations, core.client_logins, RecentImages(world.clock, core.group_images), core.builds
+        )
         core.stack_records.listeners.append(lambda stack: world.wakeups.wake(Key(Kind.STACK, stack)))
         return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records)
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from skep.controller.features.alerts import AlertFeature
 from skep.controller.features.backups import BackupFeature
+from skep.controller.features.builds import BuildFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.features.doctor import DoctorFeature
@@ -47,6 +48,7 @@ class Features:
     deliveries: Deliveries
     installation: InstallationFeature | None
     source: SourceFeature | None
+    builds: BuildFeature
 
     def in_start_order(self) -> list[Feature]:
         """The features that have background work. The seeds of the simulation depend on this order."""
@@ -62,6 +64,7 @@ class Features:
             self.pause,
             self.installation,
             self.source,
+            self.builds,
         )
         return [feature for feature in features if feature]
 
@@ -90,7 +93,20 @@ def build_features(world: Dependencies, options: Options) -> Features:
         observer = StackObserver(deliveries, core.status, urls.urls)
         source = SourceFeature(core, objects, installation.servers, observer, backups.last_good)
     features = Features(
-        core, backups, sets, drains, doctor, urls, maintenance, alerts, objects, pause, deliveries, installation, source
+        core,
+        backups,
+        sets,
+        drains,
+        doctor,
+        urls,
+        maintenance,
+        alerts,
+        objects,
+        pause,
+        deliveries,
+        installation,
+        source,
+        BuildFeature(core),
     )
     _connect(features)
     return features
@@ -128,6 +144,7 @@ def _connect_deploy_gates(features: Features) -> None:
     core = features.core
     gates = features.objects.stack_gates
     sets = features.sets.transfers
+    gates.append(core.builds.gate)  # the copies of builds, which dumps and restores may run too
     gates.append(features.objects.trials.gate)  # the domains that answer, before a backup stops any
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from skep.controller.repository.revisions import is_automatic
+from skep.model.builds import is_build
 from skep.model.engine import Image, PinnedImage
 from skep.model.errors import SkepError
 from skep.model.images import is_id, is_of_tag, registry_host, repository, same_image, unaliased
@@ -59,7 +60,7 @@ def unresolved(image: str, error: RegistryError | None, running: str, held: Sequ
     provided = was_provided(running, image)
     is_built = any(copy.is_built for copy in held)
     is_local = not provided and (is_built or (held and error is None))
-    if is_id(image) or "@" in image or is_local:
+    if is_id(image) or is_build(image) or "@" in image or is_local:
         return None
     if error is None:
         message = f"{registry_host(image)} has no image {image}"
@@ -76,8 +77,10 @@ def pin(
 
     `answer` is the reference from a registry or the engines, or the failure of the lookup. Without a digest, containers
     use the tag itself. When resolved again, a rebuilt local image is pinned by its ID if all copies in `held` agree.
-    Otherwise the pin stays.
+    Otherwise the pin stays. A build's name is never pinned: its ID differs between the image stores.
     """
+    if is_build(image):
+        return replace(record, image_spec=image, image=image, image_id="", resolved=document.resolve, unresolved=None)
     ids = {copy.id for copy in held}
     id = ids.pop() if len(ids) == 1 else ""
     failure = None if isinstance(answer, str) else unresolved(image, answer, record.image, held)
@@ -113,6 +116,8 @@ async def pin_on_swarm(
         record = pin_settled(document, record, image) or record
     if manager is None or not is_due(document, record, image):
         return record
+    if is_build(image):
+        return replace(pin(document, record, image, None, ()), platforms=())
     held = await manager.image(image)
     alias = "" if "@" in pinned(record, image) else await find_alias()
     answer: str | RegistryError | None = image

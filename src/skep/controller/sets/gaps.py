@@ -3,19 +3,20 @@
 An example is a volume without a backup. This module collects the cluster's contents, and `planner/sets/gaps.py` judges.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.model.build_views import KnownBuild
 from skep.model.gaps import Gap, GapKind
 from skep.model.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.transfers import Transfer
 from skep.model.volumes import Pin
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.gaps import ClusterContents, gaps
+from skep.planner.sets.gaps import ClusterContents, gaps, sources
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
@@ -33,6 +34,7 @@ class GapFinder:
     repositories: Mapping[str, Repository]
     last_backups: Callable[[str], Mapping[str, Transfer]]
     has_folder: bool
+    known_builds: Callable[[str], Awaitable[Mapping[str, KnownBuild]]]
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
         """All gaps of a Swarm, the worst kinds first."""
@@ -46,7 +48,7 @@ class GapFinder:
             backed_up=self.last_backups(cluster),
             pins=data.pins,
         )
-        return gaps(contents)
+        return (*gaps(contents), *sources(contents.workloads, await self.known_builds(cluster)))
 
     async def of_mounts(self, cluster: str, pins: Mapping[str, Pin]) -> tuple[Gap, ...]:
         """Only the gaps among the volumes and host paths that services mount."""

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
+from skep.controller.builds.builds import Builds
 from skep.controller.loop.observations import Observations
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages
@@ -32,6 +33,7 @@ class StackImages:
     observations: Observations
     client_logins: ClientLogins
     recent: RecentImages
+    builds: Builds
     options: ApplyOptions = PLAIN
     failed: dict[str, str] = field(default_factory=dict)
 
@@ -105,8 +107,8 @@ class StackImages:
         return await _faults(survey, self._fault)
 
     async def missing(self, survey: StackSurvey) -> list[Fault]:
-        """The services whose new image only a registry can provide, and none does now."""
-        return await _faults(survey, self._absence)
+        """The services whose new image only a registry can provide, and none does now, or whose build no node has."""
+        return [*await _faults(survey, self._absence), *await self.builds.faults(survey.spec)]
 
     async def _absence(self, survey: StackSurvey, spec: WorkloadSpec) -> str:
         """Return the error of the image's lookup, unless a copy on the cluster can stand in for it."""

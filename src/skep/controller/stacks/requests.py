@@ -139,7 +139,8 @@ class StackRequests:
         target = rollback_target(with_revision(document, outside) if outside else document, to)
         spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
-        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey)]:
+        missing = await self.services.images.builds.faults(spec)
+        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey), *missing]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
@@ -276,6 +277,7 @@ class StackRequests:
         notes = [*reasons, *images.warnings(survey), *_notes(survey, before)]
         notes += await self._rerun_notes(survey, services)
         notes += routing_notes(survey, services)
+        notes += await images.builds.notes(spec) if is_new else ()
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             if not is_new:

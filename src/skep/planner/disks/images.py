@@ -1,13 +1,16 @@
 """Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again.
 
+A build has no registry, and leaves once nothing needs it. The caller counts the recent ones as needed.
+
 A `NeededImage` is a reason to keep an image. `decide` does no I/O: it returns a `Lookup`, and the caller asks the
 registry and calls again with the answer.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from skep.model.builds import is_build, readable
 from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage, NodeCleaningView
 from skep.model.engine import Container, Service
 from skep.model.images import build_of, is_id, normal, repository, unaliased
@@ -73,6 +76,14 @@ def decide(image: HeldImage, needs: Sequence[NeededImage], answers: Answers) -> 
     """The reason to keep the image, or the next question for a registry. None if the image may be removed."""
     if need := next((need for need in needs if _is_named(image, need.image)), None):
         return need
+    if not any(map(is_build, image.tags)):
+        return _unless_provided(image, needs, answers)
+    rest = _without_builds(image)
+    return _unless_provided(rest, needs, answers) if rest.tags or rest.digests else None
+
+
+def _unless_provided(image: HeldImage, needs: Sequence[NeededImage], answers: Answers) -> NeededImage | Lookup | None:
+    """Keep the image, unless registries can provide it under all its names, and no needed tag resolves to it."""
     repositories = dict.fromkeys(map(repository, (*image.tags, *image.digests)))
     if not image.digests:
         return NeededImage(image.id, Keep.NO_REGISTRY, "built or loaded here, so no registry has it")
@@ -87,6 +98,12 @@ def decide(image: HeldImage, needs: Sequence[NeededImage], answers: Answers) -> 
         if is_related and (obstacle := _if_tagged_in_registry(image, need, answers)):
             return obstacle
     return None
+
+
+def _without_builds(image: HeldImage) -> HeldImage:
+    """The image with only its other names, such as a user's own tag."""
+    tags = tuple(tag for tag in image.tags if not is_build(tag))
+    return replace(image, tags=tags, digests=tuple(digest for digest in image.digests if not is_build(digest)))
 
 
 def _is_named(image: HeldImage, reference: str) -> bool:
@@ -166,7 +183,7 @@ def image_view(image: HeldImage, kept: NeededImage | None) -> ImageView:
     name = next(iter([*sorted(map(unaliased, image.tags)), *digests]), build_of(image.id))
     reason = kept.reason if kept else None
     detail = kept.detail if kept else ""
-    return ImageView(image.id, name, image.created_s, image.size_bytes, image.own_bytes, reason, detail)
+    return ImageView(image.id, readable(name), image.created_s, image.size_bytes, image.own_bytes, reason, detail)
 
 
 def node_view(name: str, id: str, images: Sequence[ImageView], error: str) -> NodeCleaningView:

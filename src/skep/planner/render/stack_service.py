@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.addresses import normal_address
+from skep.model.builds import readable
 from skep.model.engine import Node, PinnedImage, Service, is_global, is_job
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
@@ -361,4 +362,8 @@ def _field_view(difference: Difference) -> FieldView:
         change = "removed"
     if difference.name.startswith("Env."):
         return FieldView(difference.name, change, secret=True)
-    return FieldView(difference.name, change, _text(difference.old), _text(difference.new))
+    old = _text(difference.old)
+    new = _text(difference.new)
+    if difference.name == "Image":
+        return FieldView(difference.name, change, readable(old), readable(new))
+    return FieldView(difference.name, change, old, new)

@@ -10,6 +10,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.addresses import normal_address
+from skep.model.build_views import KnownBuild
+from skep.model.builds import is_build, readable
 from skep.model.gaps import Gap, GapKind
 from skep.model.images import registry_host
 from skep.model.restic import Repository
@@ -57,6 +59,18 @@ def gaps(contents: ClusterContents) -> tuple[Gap, ...]:
     found = [replace(gap, services=tuple(sorted(services))) for gap, services in users.items()]
     found += [*_repositories(contents), *map(_foreign, contents.foreign)]
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
+
+
+def sources(workloads: Sequence[WorkloadSpec], known: Mapping[str, KnownBuild]) -> tuple[Gap, ...]:
+    """The source of each build that the workloads name. A rebuild builds it again from there."""
+    found = []
+    for build in sorted({workload.image for workload in workloads if is_build(workload.image)}):
+        facts = known.get(build, KnownBuild(0.0))
+        commit = f"commit {facts.commit[:12]}" if facts.commit else "the commit that builds.json records"
+        detail = f"it is built from {facts.source or 'its context'} at {commit}"
+        users = tuple(sorted(workload.name for workload in workloads if workload.image == build))
+        found.append(Gap(GapKind.SOURCE, readable(build), detail, "keep that source outside the cluster", users))
+    return tuple(found)
 
 
 def destinations(contents: ClusterContents) -> dict[str, str]:
@@ -114,7 +128,7 @@ def _objects(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
 def _images(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     """The images that exist only inside the cluster, each with a service."""
     advice = "push it to a registry outside the cluster"
-    for workload in contents.workloads:
+    for workload in (workload for workload in contents.workloads if not is_build(workload.image)):
         if _is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), contents.addresses):
             yield Gap(GapKind.IMAGE, workload.image, "its registry is on a node", advice), workload.name
         elif workload.image in contents.local_images:

@@ -33,6 +33,7 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
+from skep.model.builds import is_build
 from skep.model.engine import PinnedImage, Service, is_job
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, repository, same_image
@@ -85,7 +86,8 @@ class ClientLogins:
     def of(self, spec: WorkloadSpec) -> str | None:
         """Return the login that the stack's last deploy sent for this service's image, if any."""
         origin = origin_of(spec)
-        return self._logins.get(origin.stack, {}).get(image_of(origin.body))
+        image = image_of(origin.body)
+        return None if is_build(image) else self._logins.get(origin.stack, {}).get(image)
 
 
 RECENT_IMAGE_S = 300.0
@@ -150,7 +152,7 @@ async def choose_image(
     if running and not resolve:
         return running
     stays = running if running and is_of_tag(running.reference, tag) else None
-    if not resolve and origin.resolve_image == "never":
+    if is_build(tag) or (not resolve and origin.resolve_image == "never"):
         return PinnedImage(tag)
     runs_digest = stays is not None and "@" in stays.reference
     if not runs_digest and (alias := await find_alias()):

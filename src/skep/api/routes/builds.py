@@ -1,0 +1,48 @@
+"""The routes that list and announce the builds of a cluster."""
+
+from fastapi import APIRouter
+from pydantic import Field
+
+from skep.api.bodies import StrictRoute
+from skep.api.cluster_names import ClusterName
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import Body, response_schema
+from skep.controller.builds.builds import Builds
+from skep.model.build_views import BuildsView
+from skep.model.builds import BUILD_PREFIX
+
+_NAME = rf"^{BUILD_PREFIX.replace('.', '[.]')}[a-z0-9._/-]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$"
+
+
+class BuildBody(Body):
+    """A build that a client has made on a node. `source` and `commit` are texts for people."""
+
+    image: str = Field(pattern=_NAME, max_length=400)
+    source: str = Field(default="", max_length=1000)
+    commit: str = Field(default="", max_length=100)
+
+
+class BuildsBody(Body):
+    """The builds to copy to every node, and to keep for 7 days even if no revision names them."""
+
+    builds: list[BuildBody] = Field(max_length=1000)
+
+
+def builds_router(builds: Builds) -> APIRouter:
+    """The routes below /v1/clusters."""
+    router = APIRouter(tags=["clusters"], route_class=StrictRoute, responses=COMMON_ERRORS)
+    view = response_schema(BuildsView)
+
+    @router.get("/{name}/builds", response_model=view, operation_id="list_builds", responses=problems(404, 409, 502))
+    async def list_builds(name: ClusterName) -> BuildsView:
+        """List the builds that the nodes have or should have, with the state of their copies."""
+        return await builds.view(name)
+
+    @router.post(
+        "/{name}/builds", response_model=view, operation_id="announce_builds", responses=problems(404, 409, 415, 502)
+    )
+    async def announce(name: ClusterName, body: BuildsBody) -> BuildsView:
+        """Have builds copied to every node. Poll the list until none of them is `copying`."""
+        return await builds.announce(name, {build.image: (build.source, build.commit) for build in body.builds})
+
+    return router

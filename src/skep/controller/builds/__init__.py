@@ -1,0 +1,11 @@
+"""Keeps builds on every node of a Swarm. A *build* is an image from users' own source, which no registry has.
+
+The server builds nothing. A client builds on one node, and the leader copies the image from there to the others.
+
+- `builds.py`, the file to read first, answers requests, checks specs, and holds deploys until the copies are done.
+- `copies.py` reads the builds of the nodes, and streams a build from one node into another.
+- `keeper.py` is the background work: it starts copies, reports problems, and retries the tasks that lacked a build.
+
+Only the builds' sources and ages are stored. A new leader reads the nodes, and repeats the copies that were cut off.
+`planner/builds.py` has the decisions and the words.
+"""

@@ -1,0 +1,241 @@
+"""Answers questions about the builds of a Swarm, checks the specs that name some, and holds their deploys."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.builds.copies import ClusterCopies, EngineOf
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology, unplaced
+from skep.controller.loop.alarm import Alarm
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.loop.wakeups import Wakeups
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import current_deploy
+from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.model.build_views import BuildState, BuildsView, BuildView, KnownBuild, KnownBuilds
+from skep.model.builds import BUILD_PREFIX
+from skep.model.cleaning import Keep, NeededImage
+from skep.model.engine import ClusterKind
+from skep.model.errors import Fault, NotFoundError, NotReadyError, RefusedError, UnavailableError
+from skep.model.spec import GroupSpec, Key, Spec
+from skep.planner import builds as decisions
+from skep.planner.builds import DAY_S, KEPT_DAYS, Spread, build_view, builds_in
+from skep.planner.stacks.deploy import OPEN, Gated
+from skep.ports import Clock
+from skep.store.documents import BUILDS_PATH, SpecDocument, spec_of
+
+FRESH_S = 2.0
+"""The age up to which a request trusts a reading that has found its builds."""
+
+_NONE = KnownBuilds()
+
+
+def builds_of(document: SpecDocument) -> set[str]:
+    """The builds that an object's present spec names. Most specs name none, and are not parsed."""
+    if document.removed or document.fault or BUILD_PREFIX.encode() not in document.spec:
+        return set()
+    return set(builds_in(spec_of(document.spec)).values())
+
+
+@dataclass(frozen=True, slots=True)
+class BuildParts:
+    """The dependencies of `Builds` and of its keeper."""
+
+    store: LeaderStore
+    catalog: SpecCatalog
+    topology: Topology
+    clusters: ClusterRegistry
+    static: StaticClusters
+    engine_of: EngineOf
+    supervisor: Supervisor
+    event_log: EventLog
+    wakeups: Wakeups
+    clock: Clock
+
+
+class Builds:
+    """The builds of all Swarms. `alarm` wakes the keeper, which alone starts copies."""
+
+    def __init__(self, parts: BuildParts) -> None:
+        self.parts = parts
+        self._clock = parts.clock
+        self.documents = Documents(parts.store, BUILDS_PATH, KnownBuilds, is_disposable=True)
+        self.alarm = Alarm(parts.clock)
+        self._copies: dict[str, ClusterCopies] = {}
+        self._waiting: dict[Key, int] = {}
+        """The stacks that wait for copies, each with the generation that waits."""
+
+    def copies(self, cluster: str) -> ClusterCopies:
+        if cluster not in self._copies:
+            parts = self.parts
+            self._copies[cluster] = ClusterCopies(
+                cluster, parts.clusters, parts.engine_of, parts.supervisor, parts.event_log, parts.clock, self._wake
+            )
+        return self._copies[cluster]
+
+    def _wake(self) -> None:
+        self.alarm.ring()
+        for stack in self._waiting:
+            self.parts.wakeups.wake(stack)
+
+    async def is_swarm(self, cluster: str) -> bool:
+        static = self.parts.static
+        return not static.has(cluster) or (await static.snapshot(cluster)).kind not in _WITHOUT_NODES
+
+    async def users(self) -> dict[str, list[SpecDocument]]:
+        """By cluster, the stacks and workloads whose present specs name builds."""
+        documents = await self.parts.catalog.list()
+        users: dict[str, list[SpecDocument]] = {}
+        if any(map(builds_of, documents)):
+            for document, place in zip(documents, self.parts.topology.places(documents), strict=True):
+                if place.cluster and builds_of(document):
+                    users.setdefault(place.cluster, []).append(document)
+        return users
+
+    async def known(self, cluster: str) -> Mapping[str, KnownBuild]:
+        return (await self.documents.get(cluster) or _NONE).builds
+
+    async def wanted(self, cluster: str) -> set[str]:
+        """The builds that belong on every node: the current ones, and each service's last announced one."""
+        current = (builds_of(document) for document in (await self.users()).get(cluster, ()))
+        return decisions.newest_announced(await self.known(cluster), self._clock.wall_s()).union(*current)
+
+    async def _look_for(self, cluster: str, builds: Collection[str]) -> Spread:
+        """Read the nodes. Only a new reading may say that a build is missing, since it may have just been made."""
+        spread = await self.copies(cluster).look(FRESH_S)
+        return spread if all(map(spread.holders, builds)) else await self.copies(cluster).look(0.0)
+
+    # --- Requests
+
+    async def view(self, cluster: str) -> BuildsView:
+        """All builds that a node has or should have."""
+        await self._require_swarm(cluster)
+        wanted = await self.wanted(cluster)
+        known = await self.known(cluster)
+        spread = await self._look_for(cluster, wanted)
+        views = []
+        for build in sorted(wanted.union(*(holding.builds for holding in spread.holdings))):
+            facts = known.get(build, KnownBuild(0.0))
+            view = build_view(spread, build, is_wanted=build in wanted)
+            views.append(replace(view, source=facts.source, commit=facts.commit))
+        return BuildsView(cluster, tuple(views), spread.unreachable)
+
+    async def announce(self, cluster: str, origins: Mapping[str, tuple[str, str]]) -> BuildsView:
+        """Store the source and the commit of builds, and have them copied to every node. Does not wait for that."""
+        await self._require_swarm(cluster)
+        now_s = self._clock.wall_s()
+        announced = {build: KnownBuild(now_s, now_s, source, commit) for build, (source, commit) in origins.items()}
+        await self.documents.update(cluster, _NONE, lambda known: KnownBuilds({**known.builds, **announced}))
+        self.copies(cluster).hurry(announced)
+        try:
+            return await self.view(cluster)
+        finally:
+            self.alarm.ring()
+
+    async def _require_swarm(self, cluster: str) -> None:
+        if why := unplaced(cluster, await self.parts.clusters.names()):
+            raise NotFoundError(why)
+        if not await self.is_swarm(cluster):
+            raise RefusedError(f"cluster {cluster} is not in Swarm mode, and only a Swarm gets builds")
+
+    # --- Specs
+
+    async def faults(self, spec: Spec) -> list[Fault]:
+        """A fault for each field that names a build that no node has."""
+        views = await self._views_of(spec)
+        return [Fault(view.message, path) for path, view in views.items() if view.state is BuildState.MISSING]
+
+    async def notes(self, spec: Spec) -> list[str]:
+        """The notes of a plan about the builds that some nodes lack."""
+        notes = map(decisions.plan_note, (await self._views_of(spec)).values())
+        return list(dict.fromkeys(filter(None, notes)))
+
+    async def _views_of(self, spec: Spec) -> dict[str, BuildView]:
+        """The spec's builds by their fields. Empty while its Swarm is unreachable: the deploy's gate then checks."""
+        builds = builds_in(spec)
+        if not builds or isinstance(spec, GroupSpec):
+            return {}
+        names = await self.parts.clusters.names()
+        if unplaced(spec.cluster, names):
+            return {}
+        [cluster] = [spec.cluster] if spec.cluster else names
+        try:
+            if not await self.is_swarm(cluster):
+                return {}
+            spread = await self._look_for(cluster, builds.values())
+        except (NotReadyError, UnavailableError):
+            return {}
+        return {path: build_view(spread, build) for path, build in builds.items()}
+
+    # --- Deploys
+
+    async def gate(self, document: SpecDocument, cluster: str) -> Gated:
+        """Implements `reconciler.Gate`: stay closed until the nodes that can get tasks have the deploy's builds."""
+        builds = builds_of(document)
+        gated = await self._gated(document, cluster, builds) if builds and await self.is_swarm(cluster) else OPEN
+        if not gated.hold:
+            self._waiting.pop(document.key, None)
+        return gated
+
+    async def _gated(self, document: SpecDocument, cluster: str, builds: set[str]) -> Gated:
+        """Only a release of a new build fails for a node that cannot get it. A rollback must not depend on one node."""
+        if self._waiting.get(document.key) != document.generation:
+            self._waiting[document.key] = document.generation
+            self.copies(cluster).hurry(builds)
+        spread = await self._look_for(cluster, builds)
+        views = [build_view(spread.for_tasks(build), build) for build in sorted(builds)]
+        owned = await OwnedWorkloads(self.parts.catalog).of(document.key.name)
+        new = set() if current_deploy(document).restores else builds.difference(*map(builds_of, owned.values()))
+        failures = [
+            view.message
+            for view in views
+            if view.state is BuildState.MISSING or (view.state is BuildState.FAILED and view.image in new)
+        ]
+        if failures:
+            retry = f"Then run `skep stack retry {document.key.name}`"
+            return Gated(failure=f"no service was changed: {'. '.join(failures)}. {retry}")
+        if copying := [view.message for view in views if view.state is BuildState.COPYING]:
+            self.alarm.ring()
+            return Gated("; ".join(copying))
+        return OPEN
+
+    # --- Ages
+
+    async def note_needed(self, cluster: str, current: Collection[str], spread: Spread) -> None:
+        """Note once a day that the current builds are needed, and forget old builds that no node has."""
+        now_s = self._clock.wall_s()
+
+        def changed(known: KnownBuilds) -> KnownBuilds:
+            builds = {
+                build: facts
+                for build, facts in known.builds.items()
+                if decisions.is_recent(facts, now_s) or build in current or spread.holders(build)
+            }
+            for build in current:
+                facts = builds.get(build, KnownBuild(now_s))
+                builds[build] = replace(facts, needed_s=now_s) if now_s - facts.needed_s >= DAY_S else facts
+            return KnownBuilds(builds)
+
+        await self.documents.update(cluster, _NONE, changed)
+
+    async def recent(self, cluster: str, found: Sequence[str], *, dry_run: bool) -> list[NeededImage]:
+        """The builds among those `found` on a node that are too young to be removed.
+
+        An image's own date is that of its cached layers, so the days of an unknown build begin now.
+        """
+        if not found:
+            return []
+        now_s = self._clock.wall_s()
+        first_seen = dict.fromkeys(found, KnownBuild(now_s))
+        if not dry_run:
+            await self.documents.update(cluster, _NONE, lambda known: KnownBuilds({**first_seen, **known.builds}))
+        known = {**first_seen, **await self.known(cluster)}
+        detail = f"built or deployed in the last {KEPT_DAYS} days"
+        return [NeededImage(one, Keep.RECENT_BUILD, detail) for one in found if decisions.is_recent(known[one], now_s)]
+
+
+_WITHOUT_NODES = (ClusterKind.ENGINE, ClusterKind.CLASSIC)

@@ -1,0 +1,246 @@
+"""Reads which builds the nodes of a Swarm have, and copies a build from one node to another."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.events import EventLog
+from skep.model.builds import is_build, readable
+from skep.model.engine import Node
+from skep.model.errors import RefusedError, RejectedError, SkepError, StaleTermError, UnavailableError
+from skep.planner.builds import CopyFailure, Holding, Spread, after_failure
+from skep.ports import Clock, Engine
+from skep.system.logs import log
+
+COPIES = "copies of builds"
+"""The name of this work in problems."""
+
+COPIES_AT_ONCE = 4
+"""All copies pass through the leader's host, and share its network with the Swarm's own traffic."""
+
+READS_AT_ONCE = 10
+
+READ_S = 10.0
+"""The time in which a node must list its images."""
+
+EngineOf = Callable[[str, Node], Awaitable[Engine]]
+
+
+@dataclass(slots=True)
+class _Copy:
+    """A copy that waits for its turn or runs. `stop` ends it, and is set while it runs."""
+
+    source_id: str = ""
+    stop: asyncio.Timeout | None = None
+
+
+class ClusterCopies:
+    """The builds on the nodes of one Swarm, and the copies between them. `on_end` is called after each attempt."""
+
+    def __init__(
+        self,
+        cluster: str,
+        clusters: ClusterRegistry,
+        engine_of: EngineOf,
+        supervisor: Supervisor,
+        event_log: EventLog,
+        clock: Clock,
+        on_end: Callable[[], None],
+    ) -> None:
+        self._cluster = cluster
+        self._clusters = clusters
+        self._engine_of = engine_of
+        self._supervisor = supervisor
+        self._event_log = event_log
+        self._clock = clock
+        self._on_end = on_end
+        self._up: dict[str, Node] = {}
+        self._down: list[str] = []
+        self._holdings: dict[str, Holding] = {}
+        self._copies: dict[tuple[str, str], _Copy] = {}
+        self._failures: dict[tuple[str, str], CopyFailure] = {}
+        self._read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._read_slots = asyncio.Semaphore(READS_AT_ONCE)
+        self._copy_slots = asyncio.Semaphore(COPIES_AT_ONCE)
+
+    # --- Reading
+
+    async def look(self, age_max_s: float) -> Spread:
+        """List the nodes, and read those whose last reading is older. Raises if no manager answers."""
+        since_s = self._clock.monotonic_s() - age_max_s
+        try:
+            nodes = await (await self._clusters.manager(self._cluster)).nodes()
+        except UnavailableError:
+            self._clusters.doubt(self._cluster)
+            raise
+        # After a change of the Swarm's leader, nodes that are up are `unknown` for some seconds.
+        self._up = {node.id: node for node in nodes if node.state != "down" and node.hostname}
+        self._down = [node.name for node in nodes if node.id not in self._up]
+        self._forget_absent()
+        await asyncio.gather(*(self._read(node, since_s) for node in self._up.values()))
+        return self.spread()
+
+    def spread(self) -> Spread:
+        """The last readings. An engine may list a build before it has unpacked it, so a running copy does not count."""
+        holdings = []
+        for node in sorted(self._up.values(), key=lambda node: (node.name, node.id)):
+            holding = self._holdings.get(node.id, Holding(node))
+            arriving = {build for node_id, build in self._copies if node_id == node.id}
+            holdings.append(replace(holding, node=node, builds=holding.builds - arriving))
+        return Spread(self._cluster, holdings, self._down, dict(self._failures))
+
+    def _forget_absent(self) -> None:
+        """Forget the nodes that are down or gone, and end their copies, which would wait for the limit on silence."""
+        self._holdings = {id: holding for id, holding in self._holdings.items() if id in self._up}
+        self._failures = {key: failure for key, failure in self._failures.items() if key[0] in self._up}
+        for (node_id, _), copy in self._copies.items():
+            if copy.stop and not copy.stop.expired() and not {node_id, copy.source_id} <= self._up.keys():
+                copy.stop.reschedule(0)
+
+    async def _read(self, node: Node, since_s: float) -> Holding:
+        """Read a node's builds, unless a reading has begun after `since_s`. A silent node counts from its failure."""
+        async with self._read_locks[node.id]:
+            before = self._holdings.get(node.id)
+            if before and before.read_s > since_s:
+                return before
+            began_s = self._clock.monotonic_s()
+            try:
+                async with self._read_slots, asyncio.timeout(READ_S):
+                    holding = Holding(node, await self._builds_of(node), read_s=began_s)
+            except StaleTermError:
+                raise
+            except (SkepError, TimeoutError) as error:
+                why = str(error) or f"node {node.name} has not listed its images within {READ_S:g} s"
+                holding = Holding(node, before.builds if before else frozenset(), why, self._clock.monotonic_s())
+            self._holdings[node.id] = holding
+            return holding
+
+    async def _builds_of(self, node: Node) -> frozenset[str]:
+        engine = await self._engine_of(self._cluster, node)
+        if (await engine.info()).node_id != node.id:
+            raise RefusedError(f"{engine.endpoint} is not the engine of node {node.name}")
+        return frozenset(filter(is_build, await engine.image_ids()))
+
+    # --- Copying
+
+    def start(self, wanted: Collection[str]) -> None:
+        """Start the copies that are due, and forget the failures of those that nobody needs any more."""
+        spread = self.spread()
+        needed = [
+            (holding.node, build)
+            for build in sorted(wanted)
+            if spread.holders(build)
+            for holding in spread.lacking(build)
+        ]
+        keys = {(node.id, build) for node, build in needed}
+        self._failures = {key: failure for key, failure in self._failures.items() if key in keys}
+        for node, build in needed:
+            key = (node.id, build)
+            is_due = key not in self._failures or self._failures[key].next_s <= self._clock.monotonic_s()
+            if is_due and key not in self._copies:
+                self._copies[key] = _Copy()
+                self._supervisor.spawn(f"{COPIES} {node.name}", partial(self._attempt, node, build))
+
+    def hurry(self, builds: Collection[str]) -> None:
+        """Make the failed copies of these builds due."""
+        for key, failure in self._failures.items():
+            if key[1] in builds:
+                self._failures[key] = replace(failure, is_hurried=True)
+
+    async def _attempt(self, node: Node, build: str) -> None:
+        """Copy once, and note the result."""
+        key = (node.id, build)
+        error = ""
+        with self._supervisor.guard(COPIES, node.name) as attempt:
+            try:
+                await self._copy_if_lacking(node, build)
+            except StaleTermError:
+                raise
+            except SkepError as failure:
+                error = str(failure)
+        error = error or attempt.error
+        del self._copies[key]
+        before = self._failures.pop(key, None)
+        if error:
+            self._failures[key] = after_failure(before, error, self._clock.monotonic_s())
+        if error and before is None:
+            log.warning("cannot copy a build", build=build, node=node.name, error=error)
+        self._on_end()
+
+    async def _copy_if_lacking(self, node: Node, build: str) -> None:
+        holding = await self._read(node, self._clock.monotonic_s())
+        if holding.error:
+            raise UnavailableError(holding.error)
+        if build in holding.builds:
+            return
+        copy = self._copies[node.id, build]
+        async with self._copy_slots:
+            source = self._source_of(node, build)
+            copy.source_id = source.id
+            engines = await self._engine_of(self._cluster, source), await self._engine_of(self._cluster, node)
+            try:
+                async with asyncio.timeout(None) as copy.stop:
+                    await copy_build(build, *engines)
+            except TimeoutError:
+                raise UnavailableError(f"node {source.name} or {node.name} went down during the copy") from None
+            finally:
+                copy.stop = None
+        holding = await self._read(node, float("inf"))
+        if build not in holding.builds:
+            raise UnavailableError(holding.error or "the node has lost the build right after the copy")
+        text = f"copied {readable(build)} from node {source.name} to node {node.name}"
+        await self._event_log.announce(f"cluster/{self._cluster}", "BuildCopied", text)
+
+    def _source_of(self, node: Node, build: str) -> Node:
+        """Choose the node to copy from. Each attempt takes the next one, since the fault may be the source's."""
+        holders = self.spread().holders(build)
+        sources = [holding.node for holding in holders if not holding.error]
+        if not sources:
+            raise UnavailableError(holders[0].error if holders else "no node has it any more")
+        failure = self._failures.get((node.id, build))
+        return sources[(failure.attempts if failure else 0) % len(sources)]
+
+
+async def copy_build(build: str, source: Engine, target: Engine) -> None:
+    """Stream a whole image from one engine into another, and check that it has arrived with the same layers.
+
+    The two image stores give one image different IDs, so the layers are compared. A bad copy is removed.
+    """
+    original = await source.image(build)
+    if original is None:
+        raise UnavailableError(f"{source.endpoint} does not have the build any more")
+    source_errors: list[SkepError] = []
+
+    async def saved() -> AsyncIterator[bytes]:
+        try:
+            async for chunk in source.save_images([build]):
+                yield chunk
+        except SkepError as error:
+            source_errors.append(error)  # the load would blame its own engine
+            raise
+
+    try:
+        await target.load_images(saved())
+        arrived = await target.image(build)
+        if source_errors or arrived is None or arrived.layers != original.layers:
+            raise RejectedError(f"the image from {source.endpoint} has arrived incomplete on {target.endpoint}")
+    except StaleTermError:
+        raise
+    except SkepError as error:
+        with suppress(SkepError):
+            await _discard(build, target)
+        if source_errors:
+            raise source_errors[0] from error
+        raise
+
+
+async def _discard(build: str, engine: Engine) -> None:
+    """Remove the remains of a failed copy. An image that has other names was there before."""
+    for image in await engine.images():
+        if image.tags == (build,):
+            await engine.remove_image(image)

@@ -1,0 +1,134 @@
+"""The leader's background work for builds: starts copies, reports problems, and retries tasks that lacked a build."""
+
+import math
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from skep.controller.builds.builds import Builds, builds_of
+from skep.controller.repository.revisions import must_not_run
+from skep.controller.workloads.swarm.status import has_restart_limit
+from skep.model.builds import readable
+from skep.model.errors import ConflictError
+from skep.model.json import number_at, object_at
+from skep.model.overview import ProblemView
+from skep.model.spec import Key, WorkloadSpec
+from skep.planner import builds as decisions
+from skep.planner.builds import Spread
+from skep.planner.render.service_spec import image_of
+from skep.service_updates import send_update
+from skep.store.documents import SpecDocument, spec_of
+
+BUILDS = "builds"
+"""The name of this work in problems."""
+
+LOOK_S = 30.0
+"""The interval of reading the nodes' images. A node that joins or returns is read at once."""
+
+TROUBLED_LOOK_S = 5.0
+"""The interval of rounds while a node has not answered, or the Swarm has not."""
+
+RETRY_TASKS_S = 300.0
+"""The least time between two retries of a service, in case its tasks fail for another reason."""
+
+
+class BuildKeeper:
+    """Keeps the wanted builds of each Swarm on all its nodes. Without builds, it calls no engine.
+
+    `publish` replaces the problems of one source in the overview.
+    """
+
+    def __init__(self, builds: Builds, publish: Callable[[str, Sequence[ProblemView]], None]) -> None:
+        self._builds = builds
+        self._parts = builds.parts
+        self._clock = builds.parts.clock
+        self._publish = publish
+        self._problems: dict[str, list[ProblemView]] = {}
+        """The problems of each cluster that has wanted builds."""
+        self._retried_s: dict[Key, float] = {}
+
+    def start(self) -> None:
+        self._parts.catalog.listeners.append(self._on_spec)
+        self._parts.wakeups.listeners.append(self._on_cluster)
+        self._parts.supervisor.repeat(BUILDS, self._step, self._builds.alarm)
+
+    def _on_spec(self, key: Key, document: SpecDocument | None) -> None:
+        if any(self._problems.values()) or (document and builds_of(document)):
+            self._builds.alarm.ring()
+
+    def _on_cluster(self, cluster: str) -> None:
+        if cluster in self._problems:
+            self._builds.alarm.ring()
+
+    async def _step(self) -> float:
+        """Take one round over all clusters. Returns the wall time of the next one."""
+        supervisor = self._parts.supervisor
+        users = await self._builds.users()
+        await self._builds.documents.load()
+        named = {*users, *self._builds.documents.known}
+        existing = named.intersection(await self._parts.clusters.names()) if named else set()
+        clusters = [cluster for cluster in sorted(existing) if await self._builds.wanted(cluster)]
+        self._problems = {cluster: self._problems.get(cluster, []) for cluster in clusters}
+        for gone in set(supervisor.failing(BUILDS)).difference(clusters, [""]):
+            supervisor.forget(BUILDS, gone)
+        pauses_s = [LOOK_S if named else math.inf]
+        for cluster in clusters:
+            with supervisor.guard(BUILDS, cluster) as attempt:
+                pauses_s.append(await self._keep(cluster, users.get(cluster, ())))
+            if attempt.error:
+                pauses_s.append(TROUBLED_LOOK_S)
+        self._publish(BUILDS, [problem for problems in self._problems.values() for problem in problems])
+        return self._clock.wall_s() + min(pauses_s)
+
+    async def _keep(self, cluster: str, users: Sequence[SpecDocument]) -> float:
+        """Take one round over a cluster. Returns the pause before its next one."""
+        if not await self._builds.is_swarm(cluster):
+            return math.inf
+        copies = self._builds.copies(cluster)
+        current = {build for document in users for build in builds_of(document)}
+        spread = await copies.look(LOOK_S)
+        if not all(map(spread.holders, current)):
+            spread = await copies.look(TROUBLED_LOOK_S)
+        copies.start(await self._builds.wanted(cluster))
+        spread = copies.spread()
+        self._report(spread, sorted(current))
+        await self._builds.note_needed(cluster, current, spread)
+        for document in users:
+            await self._retry_tasks(document, spread)
+        now_s = self._clock.monotonic_s()
+        retries_s = [failure.next_s - now_s for failure in spread.failures.values() if failure.next_s > now_s]
+        is_troubled = spread.failures or any(holding.error for holding in spread.holdings)
+        return min([TROUBLED_LOOK_S if is_troubled else LOOK_S, *retries_s])
+
+    def _report(self, spread: Spread, current: Sequence[str]) -> None:
+        since_s = {problem.id: problem.since_s for problem in self._problems[spread.cluster]}
+        found = (problem for build in current for problem in decisions.problems(spread, build))
+        now_s = self._clock.wall_s()
+        self._problems[spread.cluster] = [replace(problem, since_s=since_s.get(problem.id, now_s)) for problem in found]
+
+    async def _retry_tasks(self, document: SpecDocument, spread: Spread) -> None:
+        """Give a service new tasks if its restart policy has given up on a node that now has its build."""
+        spec = spec_of(document.spec)
+        if not isinstance(spec, WorkloadSpec) or not has_restart_limit(spec):
+            return
+        now_s = self._clock.monotonic_s()
+        is_early = now_s - self._retried_s.get(spec.key, -math.inf) < RETRY_TASKS_S
+        is_lacking = spread.for_tasks(spec.image).lacking(spec.image) or not spread.holders(spec.image)
+        if is_early or is_lacking or document.paused or must_not_run(document):
+            return
+        manager = await self._parts.clusters.manager(spread.cluster)
+        for service in await manager.services({"name": [spec.name]}):
+            if service.name != spec.name or image_of(service.spec) != spec.image:
+                continue
+            tasks = await manager.tasks({"service": [service.id]})
+            if not decisions.lacked_build(service, tasks, is_once=spec.restart.once):
+                continue
+            template = object_at(service.spec, "TaskTemplate")
+            forced = {**template, "ForceUpdate": number_at(template, "ForceUpdate") + 1}
+            with suppress(ConflictError):  # the next round sees the other update
+                await send_update(
+                    manager, service, {**service.spec, "TaskTemplate": forced}, may_rerun=True, tasks=tasks
+                )
+                self._retried_s[spec.key] = now_s
+                text = f"replacing its tasks, because a node had lacked {readable(spec.image)}"
+                await self._parts.event_log.announce(str(spec.key), "Retried", text)

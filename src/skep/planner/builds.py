@@ -1,0 +1,231 @@
+"""Decides which builds are copied to which nodes, what users are told about them, and which tasks are retried.
+
+A build is *current* while a present spec names it. It is *wanted* on every node if it is current, or if it is the
+newest that a client has announced for its service. `controller/builds/` does the work.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from skep.model.build_views import BuildState, BuildView, KnownBuild
+from skep.model.builds import BUILD_PREFIX, is_build, readable
+from skep.model.engine import WANTED_STATES, Node, Service, Task, is_job
+from skep.model.images import repository
+from skep.model.overview import Attention, ProblemView
+from skep.model.service_drain import is_updating
+from skep.model.service_update import last_tasks, may_complete
+from skep.model.spec import Spec, StackSpec, WorkloadSpec
+from skep.model.swarm_errors import is_failed_pull, is_out_of_space
+from skep.planner.render.service_spec import image_of
+
+KEPT_DAYS = 7
+DAY_S = 86400.0
+KEPT_S = KEPT_DAYS * DAY_S
+"""A build that no revision names is kept for this long after it was last needed."""
+
+FAILING_S = 45.0
+"""Copies to a node count as failed after this time. Swarm needs up to 20 s to notice that a node has died."""
+
+RETRY_MIN_S = 3.0
+RETRY_MAX_S = 600.0
+
+MISSING = "BuildMissing"
+NOT_COPIED = "BuildNotCopied"
+
+_WAY_TO_BUILD = "Build it in the installation's folder with `skep install`, or with `skep build` before a push to git"
+
+
+# --- Facts
+
+
+@dataclass(frozen=True, slots=True)
+class Holding:
+    """The builds of a node that is up, as read at the monotonic time `read_s`.
+
+    With an `error`, the node has not answered, and `builds` are from its last answer.
+    """
+
+    node: Node
+    builds: frozenset[str] = frozenset()
+    error: str = ""
+    read_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class CopyFailure:
+    """The failed attempts in a row to copy one build to one node. Times are monotonic.
+
+    is_hurried: a user has asked for another attempt, which has not ended yet.
+    """
+
+    error: str
+    since_s: float
+    last_s: float
+    attempts: int = 1
+    is_hurried: bool = False
+
+    @property
+    def is_lasting(self) -> bool:
+        return is_out_of_space(self.error) or self.last_s - self.since_s >= FAILING_S
+
+    @property
+    def next_s(self) -> float:
+        """The time of the next attempt. Each one fills a full disk to the brim, so those are the rarest."""
+        if self.is_hurried:
+            return self.last_s
+        if is_out_of_space(self.error):
+            return self.last_s + RETRY_MAX_S
+        return self.last_s + min(RETRY_MAX_S, max(RETRY_MIN_S, (self.last_s - self.since_s) / 2))
+
+
+@dataclass(frozen=True, slots=True)
+class Spread:
+    """The builds on the nodes of a Swarm. `down` names the nodes without a holding.
+
+    `failures` go by a node's ID and a build.
+    """
+
+    cluster: str
+    holdings: Sequence[Holding] = ()
+    down: Sequence[str] = ()
+    failures: Mapping[tuple[str, str], CopyFailure] = field(default_factory=dict)
+
+    @property
+    def unreachable(self) -> tuple[str, ...]:
+        return tuple(sorted([*self.down, *(holding.node.name for holding in self.holdings if holding.error)]))
+
+    def holders(self, build: str) -> list[Holding]:
+        return [holding for holding in self.holdings if build in holding.builds]
+
+    def lacking(self, build: str) -> list[Holding]:
+        return [holding for holding in self.holdings if build not in holding.builds]
+
+    def for_tasks(self, build: str) -> "Spread":
+        """Without the drained and paused nodes that lack the build. Swarm gives them no new task."""
+        counted = (one for one in self.holdings if one.node.availability == "active" or build in one.builds)
+        return replace(self, holdings=tuple(counted))
+
+
+def after_failure(before: CopyFailure | None, error: str, now_s: float) -> CopyFailure:
+    """The record of a copy whose attempt has just failed."""
+    if before is None:
+        return CopyFailure(error, now_s, now_s)
+    return CopyFailure(error, before.since_s, now_s, before.attempts + 1)
+
+
+def builds_in(spec: Spec) -> dict[str, str]:
+    """The builds that a spec names, by the path of their field."""
+    images = {}
+    if isinstance(spec, StackSpec):
+        images = {f"services.{service.name}.image": image_of(service.body) for service in spec.contents.services}
+    elif isinstance(spec, WorkloadSpec):
+        images = {"Image": spec.image}
+    return {path: image for path, image in images.items() if is_build(image)}
+
+
+def is_recent(known: KnownBuild, now_s: float) -> bool:
+    return now_s - known.needed_s < KEPT_S
+
+
+def newest_announced(known: Mapping[str, KnownBuild], now_s: float) -> set[str]:
+    """The last announced build of each service, for as long as it is kept."""
+    recent = (build for build in known if known[build].announced_s and now_s - known[build].announced_s < KEPT_S)
+    oldest_first = sorted(recent, key=lambda build: (known[build].announced_s, build))
+    return set({repository(build): build for build in oldest_first}.values())
+
+
+# --- Words
+
+
+def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildView:
+    """The state of a build, without its source."""
+    holders = tuple(holding.node.name for holding in spread.holders(build))
+    lacking = tuple(holding.node.name for holding in spread.lacking(build))
+    view = BuildView(build, BuildState.READY, holders, lacking)
+    if not holders:
+        message = f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
+        return replace(view, state=BuildState.MISSING, message=message)
+    if not lacking:
+        return view
+    if not is_wanted:
+        return replace(view, state=BuildState.KEPT)
+    failed = [(node, failure) for node, failure in _lasting_failures(spread, build) if not failure.is_hurried]
+    copying = [name for name in lacking if name not in {node.name for node, _ in failed}]
+    if copying:
+        return replace(view, state=BuildState.COPYING, message=f"copying {readable(build)} to {', '.join(copying)}")
+    causes = (
+        f"cannot copy {readable(build)} to node {node.name}: {failure.error}. {_way_to_copy(spread, node, failure)}"
+        for node, failure in failed
+    )
+    return replace(view, state=BuildState.FAILED, message=". ".join(causes))
+
+
+def plan_note(view: BuildView) -> str:
+    """The line of a plan about a build that the deploy names, or "" if every node has it."""
+    if view.state is BuildState.MISSING:
+        return f"no node has {readable(view.image)} yet"
+    return f"{readable(view.image)} is first copied to {', '.join(view.lacking)}" if view.lacking else ""
+
+
+def problems(spread: Spread, build: str) -> Iterator[ProblemView]:
+    """The problems of a current build: no node has it, or it cannot be copied to a node."""
+    cluster = spread.cluster
+    name = build.removeprefix(BUILD_PREFIX)
+    if not spread.holders(build):
+        cause = f"replicas cannot start, because {_absence(spread, build)}"
+        problem = ProblemView(f"build/{name}/{MISSING}", Attention.NEEDS_YOU, "build", name, name, MISSING, cause)
+        yield replace(problem, cluster=cluster, advice=_WAY_TO_BUILD, command="skep install")
+        return
+    for node, failure in _lasting_failures(spread, build):
+        subject = f"{cluster}/{node.id}"
+        yield ProblemView(
+            f"node/{subject}/{NOT_COPIED}/{name}",
+            Attention.NEEDS_YOU,
+            "node",
+            subject,
+            node.name,
+            NOT_COPIED,
+            f"replicas of {readable(build)} cannot start on this node, because the build cannot be copied to it",
+            cluster,
+            error=failure.error,
+            advice=_way_to_copy(spread, node, failure),
+            command=f"skep cluster clean {cluster}" if is_out_of_space(failure.error) else "",
+            nodes=(subject,),
+        )
+
+
+def _lasting_failures(spread: Spread, build: str) -> Iterator[tuple[Node, CopyFailure]]:
+    for holding in spread.lacking(build):
+        failure = spread.failures.get((holding.node.id, build))
+        if failure and failure.is_lasting:
+            yield holding.node, failure
+
+
+def _absence(spread: Spread, build: str) -> str:
+    text = f"no node has {readable(build)}"
+    return f"{text}, unless it is on {', '.join(spread.unreachable)}, out of reach" if spread.unreachable else text
+
+
+def _way_to_copy(spread: Spread, node: Node, failure: CopyFailure) -> str:
+    if is_out_of_space(failure.error):
+        return f"Make room with `skep cluster clean {spread.cluster}`, or run `skep node drain {node.name}`"
+    return f"Check that `skep install` reaches the hosts, or run `skep node drain {node.name}`"
+
+
+# --- Tasks
+
+
+def lacked_build(service: Service, tasks: Sequence[Task], *, is_once: bool) -> bool:
+    """Whether Swarm has given up on a replica for lack of its image, and new tasks would repeat no finished work.
+
+    Swarm can only replace all tasks of a service. So nothing is retried once a replica has completed. A job, which
+    `is_once`, is retried only if none of its tasks has started.
+    """
+    last = last_tasks(service, tasks)
+    rejected = [task for task in last if task.state == "rejected" and is_failed_pull(task.error)]
+    abandoned = [task for task in rejected if task.desired_state not in WANTED_STATES or is_job(service.spec)]
+    if not abandoned or is_updating(service):
+        return False
+    if is_once:
+        return len(rejected) == len(last)
+    return not (may_complete(service) and any(task.state == "complete" for task in last))

@@ -1,0 +1,276 @@
+"""Builds on a simulated Swarm: copies between nodes, the waits of releases, retries, problems and cleaning."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from skep.model.build_views import BuildState
+from skep.model.builds import BUILD_PREFIX
+from skep.model.cleaning import Keep
+from skep.model.engine import StaticCluster
+from skep.model.errors import InvalidError, RefusedError, RejectedError, UnavailableError
+from skep.model.overview import ProblemView
+from skep.model.spec import Key, Kind
+from skep.model.views import Caller
+from skep.planner.builds import KEPT_S
+from tests.fakes.engine_local import LocalCalls
+from tests.fakes.host import Host
+from tests.sim.core.test_world import swarm_of
+from tests.sim.loop import run
+from tests.sim.stack_files import request
+from tests.sim.stack_project import Project
+
+ONE, TWO, THREE = (f"{BUILD_PREFIX}shop/web:{tag}" for tag in ("one", "two", "three"))
+SHOP = Key(Kind.STACK, "shop")
+ANN = Caller("ann")
+
+
+class Site(Project):
+    """The Swarm `prod` with a manager and two workers. A load takes `load_s`, and fails with a host's `load_errors`."""
+
+    async def begin(self, patch: pytest.MonkeyPatch) -> None:
+        self.world = self.sim.world
+        self.machines = await swarm_of(self.world, 1, 2)
+        self.hosts = [machine.host for machine in self.machines]
+        self.sim.static = (StaticCluster("prod", (self.world.engine(self.machines[0]).endpoint,)),)
+        self.sim.node_endpoints = {"prod": "sim://{hostname}"}
+        self.web = {"image": ONE, "deploy": {"replicas": 3}}
+        self.file = {"services": {"web": self.web}}
+        self.load_s = 5.0
+        self.load_errors: dict[str, Exception] = {}
+        self.loads = 0
+        load = LocalCalls.load_images
+
+        async def slow_load(engine: LocalCalls, tar: AsyncIterator[bytes]) -> None:
+            self.loads += 1
+            await self.sim.clock.sleep(self.load_s)
+            if error := self.load_errors.get(engine.endpoint.removeprefix("sim://")):
+                raise error
+            await load(engine, tar)
+
+        async def look_up(engine: object, image: str, *args: object, **options: object) -> None:
+            pytest.fail(f"a registry was asked for {image}")
+
+        patch.setattr(LocalCalls, "load_images", slow_load)
+        patch.setattr(type(self.world.engine(self.machines[0])), "resolve_digest", look_up)
+        await self.restart()
+
+    def build(self, image: str) -> None:
+        self.hosts[1].images[image] = f"sha256:{image}"
+        self.web["image"] = image
+
+    async def release(self, image: str) -> None:
+        self.build(image)
+        await self.apply()
+        await self.settle()
+
+    async def apply(self) -> None:
+        await self.core.commands.apply(request(self.spec()), ANN)
+
+    async def start_last(self) -> None:
+        await self.world.instances.start(self.machines[2].id)
+
+    async def sleep(self, seconds: float) -> None:
+        await self.sim.clock.sleep(seconds)
+
+    def holders(self, image: str) -> list[Host]:
+        return [host for host in self.hosts if image in host.images]
+
+    def running(self) -> list[str]:
+        return [task.image for task in self.swarm.services.tasks() if task.runs]
+
+    def rejected(self) -> int:
+        return sum(task.state == "rejected" for task in self.swarm.services.tasks())
+
+    async def status(self) -> str:
+        return str(await self.core.status.view(SHOP))
+
+    def problems(self) -> list[ProblemView]:
+        return [one for one in self.core.status.monitor.known_problems.values() if one.reason.startswith("Build")]
+
+    async def states(self) -> dict[str, BuildState]:
+        return {view.image: view.state for view in (await self.core.builds.view("prod")).builds}
+
+
+def story(test: Callable[[Site], Awaitable[None]]) -> Callable[[pytest.MonkeyPatch], None]:
+    def run_story(monkeypatch: pytest.MonkeyPatch) -> None:
+        async def main() -> None:
+            site = Site(1, overview=True)
+            try:
+                await site.life.ready()
+                await site.begin(monkeypatch)
+                await test(site)
+            finally:
+                await site.life.kill()
+
+        run(main)
+
+    return run_story
+
+
+@story
+async def test_a_release_waits_for_the_copies_and_says_so(site: Site) -> None:
+    await site.release(ONE)
+    site.build(TWO)
+    [plan] = await site.core.dry_runs.plan(request(site.spec()))
+    lacking = f"{site.hosts[0].name}, {site.hosts[2].name}"
+    assert plan.stack is not None
+    assert f"build shop/web:two is first copied to {lacking}" in plan.stack.notes
+    assert "build shop/web:two" in str(plan.stack.services)
+    await site.apply()
+    await site.sleep(3)
+    assert f"copying build shop/web:two to {lacking}" in await site.status()
+    assert site.running() == [ONE] * 3
+    await site.settle()
+    assert site.running() == [TWO] * 3
+    assert (site.rejected(), site.loads, site.problems()) == (0, 4, [])
+
+
+@story
+async def test_an_unknown_build_is_planned_but_refused(site: Site) -> None:
+    [plan] = await site.core.dry_runs.plan(request(site.spec()))
+    assert plan.stack is not None
+    assert "no node has build shop/web:one yet" in plan.stack.notes
+    with pytest.raises(InvalidError, match=r"services.web.image: no node has build shop/web:one\. Build it"):
+        await site.apply()
+    assert await site.core.catalog.get(SHOP) is None
+
+
+@story
+async def test_a_rollback_copies_its_build_or_is_refused_without_one(site: Site) -> None:
+    await site.release(ONE)
+    await site.release(TWO)
+    for host in site.hosts[:2]:
+        del host.images[ONE]
+    await site.core.commands.rollback(SHOP, None, ANN)
+    await site.settle()
+    assert (site.running(), site.rejected()) == ([ONE] * 3, 0)
+    for host in site.hosts:
+        del host.images[TWO]
+    with pytest.raises(RefusedError, match="no node has build shop/web:two"):
+        await site.core.commands.rollback(SHOP, 2, ANN)
+
+
+@story
+async def test_only_the_last_announced_build_is_copied(site: Site) -> None:
+    site.build(ONE)
+    site.build(TWO)
+    view = await site.core.builds.announce("prod", {TWO: ("../shop", "abc")})
+    assert [(one.state, one.source) for one in view.builds] == [(BuildState.KEPT, ""), (BuildState.COPYING, "../shop")]
+    await site.sleep(10)
+    assert await site.states() == {ONE: BuildState.KEPT, TWO: BuildState.READY}
+    await site.core.builds.announce("prod", {THREE: ("", "")})
+    await site.sleep(60)
+    assert (await site.states())[THREE] is BuildState.MISSING
+    assert site.problems() == []
+
+
+@story
+async def test_a_new_leader_repeats_the_copies_that_were_cut_off(site: Site) -> None:
+    site.build(ONE)
+    await site.apply()
+    await site.sleep(3)
+    await site.restart()
+    await site.settle()
+    assert (site.running(), site.rejected()) == ([ONE] * 3, 0)
+
+
+def _returning_host(policy: dict[str, Any]) -> Callable[[pytest.MonkeyPatch], None]:
+    async def test(site: Site) -> None:
+        site.web["deploy"] = {"mode": "global", "restart_policy": policy}
+        site.world.stop(site.machines[2])
+        await site.sleep(60)
+        await site.release(ONE)
+        assert site.running() == [ONE] * 2
+        site.load_s = 40
+        await site.start_last()
+        await site.sleep(30)
+        assert site.rejected()
+        await site.sleep(120)
+        assert site.running() == [ONE] * 3
+
+    return story(test)
+
+
+@pytest.mark.parametrize("policy", [{}, {"condition": "none"}, {"max_attempts": 1}])
+def test_a_host_that_was_off_gets_the_build_and_its_task(
+    policy: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _returning_host(policy)(monkeypatch)
+
+
+@story
+async def test_a_full_disk_holds_the_release_until_a_retry(site: Site) -> None:
+    await site.release(ONE)
+    site.load_errors[site.hosts[2].name] = UnavailableError("write /var/lib/docker/tmp: no space left on device")
+    site.build(TWO)
+    await site.apply()
+    await site.sleep(120)
+    assert "no service was changed: cannot copy build shop/web:two" in await site.status()
+    assert (site.running(), site.loads) == ([ONE] * 3, 4)
+    [problem] = site.problems()
+    assert (problem.reason, problem.command) == ("BuildNotCopied", "skep cluster clean prod")
+    site.load_errors.clear()
+    await site.core.commands.retry(SHOP, ANN)
+    await site.settle()
+    assert (site.running(), site.problems()) == ([TWO] * 3, [])
+
+
+@story
+async def test_a_node_that_cannot_get_the_build_does_not_stop_a_rollback(site: Site) -> None:
+    site.web["deploy"] = {"replicas": 1, "placement": {"constraints": ["node.role == manager"]}}
+    await site.release(ONE)
+    await site.release(TWO)
+    del site.hosts[2].images[ONE]
+    site.load_errors[site.hosts[2].name] = RejectedError("permission denied")
+    await site.core.commands.rollback(SHOP, None, ANN)
+    await site.settle()
+    assert site.running() == [ONE]
+    assert [problem.error for problem in site.problems()] == ["permission denied"]
+
+
+@story
+async def test_a_copy_ends_when_its_node_goes_down(site: Site) -> None:
+    site.build(ONE)
+    await site.core.builds.announce("prod", {ONE: ("", "")})
+    await site.sleep(10)
+    site.load_s = 500
+    del site.hosts[2].images[ONE]
+    await site.sleep(60)
+    site.world.stop(site.machines[2])
+    await site.sleep(60)
+    site.load_s = 1
+    await site.start_last()
+    await site.sleep(60)
+    assert site.holders(ONE) == site.hosts
+
+
+@story
+async def test_a_current_build_that_no_node_has_is_a_problem(site: Site) -> None:
+    await site.release(ONE)
+    for host in site.hosts:
+        del host.images[ONE]
+    await site.sleep(70)
+    [problem] = site.problems()
+    assert (problem.reason, problem.name) == ("BuildMissing", "shop/web:one")
+    site.build(ONE)
+    await site.sleep(70)
+    assert (site.problems(), site.holders(ONE)) == ([], site.hosts)
+
+
+@story
+async def test_a_cleaning_removes_only_old_builds_that_no_revision_names(site: Site) -> None:
+    async def reasons() -> dict[str, Keep | None]:
+        nodes = (await site.core.disks.clean("prod", ANN)).nodes
+        return {image.name: image.reason for node in nodes for image in (*node.removed, *node.kept)}
+
+    await site.release(ONE)
+    await site.release(TWO)
+    await site.release(f"{ONE}-again")
+    site.build(THREE)
+    assert (await reasons())["build shop/web:three"] is Keep.RECENT_BUILD
+    site.sim.clock.step(KEPT_S)
+    found = await reasons()
+    assert (found["build shop/web:one"], found["build shop/web:three"]) == (Keep.REVISION, None)
+    assert (site.holders(ONE), site.holders(THREE)) == (site.hosts, [])
