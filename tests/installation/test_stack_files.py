@@ -91,9 +91,9 @@ def test_the_mark_depends_on_the_key(secrets: Secrets, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (web("volumes: ['./site:/site']"), "use `configs` for files"),
-        (web("volumes: ['~/site:/site']"), "use `configs` for files"),
-        (web("volumes: [{type: bind, source: ../../../.., target: /site}]"), "use `configs` for files"),
+        (web("volumes: ['./site:/site:ro']"), "is only mounted read-only"),
+        (web("volumes: ['~/site:/site']"), "~ differs between machines"),
+        (web("volumes: [{type: bind, source: ../../../.., target: /site}]"), "outside the installation's folder"),
         (web("volumes: ['${PWD}/site:/site']"), "variable PWD is not set in the stack's .env"),
         (with_secret("../../../outside"), "outside the installation's folder"),
         (with_secret("/outside"), "outside the installation's folder"),

@@ -51,6 +51,18 @@ async def test_marks_equal_those_of_an_install(
     assert not list(checkout.cache.rglob("*.yaml"))
 
 
+async def test_paths_become_the_same_objects_in_a_commit(checkout: Checkout, source: GitSource) -> None:
+    checkout.secrets.put("key", VALUE)
+    mounts = ("./none:/a", "./empty:/b", "./kept:/c", "./run:/d", "./link:/e", "../../secrets/key.age:/f")
+    checkout.write(FILE, web(f"volumes: {json.dumps(mounts)}"))
+    checkout.write("stacks/shop/kept/.gitkeep", "")
+    checkout.write("stacks/shop/run", "#!/bin/sh")
+    (checkout.path / "stacks/shop/empty/inner").mkdir(parents=True)
+    (checkout.path / "stacks/shop/link").symlink_to("run")
+    [local] = read_stacks(checkout.secrets.folder, checkout.secrets)
+    assert (await pushed(checkout, source)).stacks["shop"].mark == local.mark
+
+
 async def test_each_unreadable_stack_has_its_own_fault(checkout: Checkout, source: GitSource) -> None:
     outside = checkout.home / "outside"
     outside.write_text("A=text")

@@ -4,6 +4,7 @@ import errno
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,8 @@ from skep.model.errors import Fault, InvalidError
 from skep.model.folder import STACKS
 from skep.model.spec import StackSpec
 from skep.model.user_text import decode
-from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host
+from skep.specs.compose.folder import OUTSIDE
+from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host, StackFolder
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
 
@@ -56,6 +58,7 @@ def load_stack(
             os.path.exists,
             lambda path: _secret(files[0], path),
             lambda: bool(find_marker(Path()) or find_marker(Path(files[0]).parent)),
+            stack_folder=_stack_folder(files[0]),
             env_secret=lambda path: _env_secret(files[0], path),
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
@@ -67,6 +70,23 @@ def load_stack(
     for warning in filter(stack.is_general, stack.warnings):
         _warn(str(warning))
     return stack
+
+
+def _stack_folder(file: str) -> StackFolder | None:
+    """The folder `stacks/NAME` of an installation that has this stack file, if any."""
+    if file == STDIN:
+        return None
+    for folder in Path(os.path.normpath(Path(_working_directory(), file))).parents:
+        root = folder.parent.parent
+        if folder.parent.name == STACKS and (found := find_marker(root)) and found[0] == root.resolve():
+            return StackFolder(str(folder), partial(_entries, found[0]))
+    return None
+
+
+def _entries(root: Path, path: str) -> list[str]:
+    if not Path(os.path.realpath(path)).is_relative_to(root):
+        raise PermissionError(errno.EACCES, OUTSIDE)
+    return [entry.name for entry in Path(path).iterdir()]
 
 
 def _secret(stack_file: str, path: str) -> bytes | None:

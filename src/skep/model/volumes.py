@@ -30,12 +30,16 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 
 @dataclass(frozen=True, slots=True)
 class VolumeUse:
-    """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It and `node` may be unknown."""
+    """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It and `node` may be unknown.
+
+    path: the `./path` that the volume stands for, if any.
+    """
 
     volume: str
     stack: str
     mount: str = ""
     node: str = ""
+    path: str = ""
 
     @property
     def key(self) -> str:

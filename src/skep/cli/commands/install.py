@@ -86,7 +86,7 @@ def install(
         allowed.adopt,
         no_backup=no_backup,
         rollback_on_failure=rollback_on_failure,
-        handover=_handover(secrets, settings, allowed),
+        handover=_handover(secrets, settings, stacks, allowed),
         rebuilder=rebuilder,
     )
     builder = FolderBuilder(
@@ -144,11 +144,12 @@ def _run_installer(
             say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
 
 
-def _handover(secrets: Secrets, settings: FolderSettings, allowed: Consent) -> Handover:
+def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[FolderStack], allowed: Consent) -> Handover:
     if settings.source is None:
         return Handover()
     folder = secrets.folder
-    return Handover(settings.source, setup_of(folder, secrets), ignore_warnings(folder.path), is_new=allowed.may_found)
+    warnings = ignore_warnings(folder.path, stacks)
+    return Handover(settings.source, setup_of(folder, secrets), warnings, is_new=allowed.may_found)
 
 
 def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -> str:

@@ -6,6 +6,7 @@ and sends it once the leader has read a branch that agrees with the folder.
 """
 
 import json
+import posixpath
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,6 +24,8 @@ from skep.cli.polling import poll
 from skep.cli.source_tables import PATH, PLAN_S, short, state_text
 from skep.cli.tables import View
 from skep.model.folder import STACKS
+from skep.model.json import object_at
+from skep.model.paths import PATH_LABEL
 from skep.model.source import SourceOptions, SourceState, SyncAction
 from skep.specs.compose.folder import FolderStack
 
@@ -53,16 +56,24 @@ def source_of(client: Client) -> View | None:
         return None
 
 
-def ignore_warnings(folder: Path) -> list[str]:
-    """Warn of the stacks' variables and overrides that git ignores, or that git could not tell."""
+def ignore_warnings(folder: Path, stacks: Sequence[FolderStack] = ()) -> list[str]:
+    """Warn of the stacks' variables, overrides and mounted files that git ignores, or that git could not tell."""
     patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml")
-    command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns]
+    mounted = (f":(literal){file}" for stack in stacks for file in _mounted_files(stack))
+    command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns, *mounted]
     try:
         done = subprocess.run(command, cwd=folder, capture_output=True, check=True, timeout=30)
     except (OSError, subprocess.SubprocessError):
         return [_UNCHECKED]
     names = done.stdout.decode(errors="replace").split("\0")[:-1]
     return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in names]
+
+
+def _mounted_files(stack: FolderStack) -> Iterator[str]:
+    """The files that the stack mounts as `./paths`, from the installation's folder."""
+    for config in stack.spec.contents.configs:
+        if path := object_at(config.body, "Labels").get(PATH_LABEL):
+            yield posixpath.normpath(f"{STACKS}/{stack.spec.name}/{path}")
 
 
 @dataclass(frozen=True, slots=True)

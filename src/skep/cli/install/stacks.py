@@ -23,9 +23,11 @@ from skep.cli.tables import View, objects, rollback_detail, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
+from skep.model.stack import StackContents
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
+from skep.planner.volumes.paths import path_notes
 from skep.planner.volumes.swaps import keeping_advice, swap_cause, volume_uses
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
@@ -219,6 +221,8 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> Stack
         services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
         lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
         lines += _clashes(by_name[name], [stack.spec for stack in stacks])
+        paths = path_notes(by_name[name].spec.contents, StackContents())
+        lines += (f"{INDENT}Note: {plain(note)}" for note in paths)
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and adopt:

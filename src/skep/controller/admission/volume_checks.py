@@ -48,6 +48,7 @@ from skep.planner.volumes.checks import (
     unpinned_data,
     writer_of,
 )
+from skep.planner.volumes.paths import path_changes
 from skep.planner.volumes.pins import pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
 from skep.planner.volumes.swaps import swap_warning, unused_namesakes, volume_uses
@@ -202,6 +203,9 @@ class VolumeChecks:
 
     async def _swap_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[str]:
         """Warn if a stack gets an empty volume, and the request or an earlier removal leaves another one unused."""
+        deployed = [spec for spec in cluster.stored.values() if spec.stack and spec.stack.stack == request.key.name]
+        if request.key.kind is Kind.STACK and path_changes(deployed, request.workloads):
+            return []  # the stack's own plan has that warning
         pins = await self.pins.stored(cluster.name)
         known = {mount.source for spec in cluster.stored.values() for mount in spec.mounts}.union(pins)
         new = [use for volume, use in volume_uses(request.workloads).items() if volume not in known]

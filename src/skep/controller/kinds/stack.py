@@ -147,7 +147,7 @@ class StackKind(KindHandler):
     async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
         spec = parsed.spec
         assert isinstance(spec, StackSpec)
-        survey = await self.requests.admit(spec, request, adopt=options.adopt)
+        survey = await self.requests.admit(spec, request, options)
         return _Candidate(self.requests, spec, survey, request, options)
 
     async def _redeploy_reasons(self, spec: StackSpec) -> tuple[str, ...]:

@@ -125,7 +125,8 @@ class StackChanges:
         )
 
     async def plan(self, stacks: Sequence[CheckedStack]) -> tuple[PlanView, ...]:
-        return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
+        options = ApplyOptions(marks={stack.name: stack.mark for stack in stacks}, cached_images=True)
+        return await self.dry_runs.plan([stack.file for stack in stacks], options)
 
     async def deploy(self, stacks: Sequence[CheckedStack], by: Caller, generations: Mapping[str, int]) -> list[str]:
         """Apply the stacks, and return the notes of their plans. A change by hand since `generations` wins."""

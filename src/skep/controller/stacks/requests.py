@@ -58,6 +58,7 @@ from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, stopped_by_set, unsaved_note
 from skep.planner.stacks.objects import data_of
+from skep.planner.volumes.paths import path_notes
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
@@ -111,13 +112,13 @@ class StackRequests:
     async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> StackSurvey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
 
-    async def admit(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> StackSurvey:
+    async def admit(self, spec: StackSpec, request: Sequence[Spec], options: ApplyOptions) -> StackSurvey:
         """Survey the stack. Raises InvalidError with all reasons why it cannot be deployed."""
         try:
             survey = await self.survey(spec, request)
         except RefusedError as error:
             raise InvalidError([Fault(str(error))]) from None
-        if faults := list(stack_faults(survey, adopt=adopt)):
+        if faults := _faults(survey, options):
             raise InvalidError(faults)
         return survey
 
@@ -216,7 +217,7 @@ class StackRequests:
             if if_generation is not None:
                 require_generation(spec.key, await self.catalog.get(spec.key), if_generation)
             survey = await self.surveyor.survey(spec, cluster, request)
-            if faults := list(stack_faults(survey, adopt=options.adopt)):
+            if faults := _faults(survey, options):
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
@@ -274,7 +275,7 @@ class StackRequests:
             services = await replace(self.services, images=self._images(PLAIN)).plan(survey, resolve=False)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*reasons, *images.warnings(survey), *_notes(survey, before)]
+        notes = [*reasons, *images.warnings(survey), *_notes(survey, before), *_path_notes(survey)]
         notes += await self._rerun_notes(survey, services)
         notes += routing_notes(survey, services)
         notes += await images.builds.notes(spec) if is_new else ()
@@ -463,6 +464,21 @@ def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]
     names = ", ".join(f"{kind} {data.name}" for kind, data in sent if (kind, data.deployed_as) not in known)
     loss = "A restart or a change of leader drops it; then deploy the same files again"
     return [f"the content of {names} waits only in this server's memory. {loss}"] if names else []
+
+
+def _faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
+    """The reasons to refuse a deploy. A delivery, which has a mark, must also leave no path's data behind."""
+    held = survey.path_changes() if survey.spec.name in options.marks else []
+    holds = (Fault(change.refusal, f"services.{change.service}.volumes") for change in held)
+    return [*stack_faults(survey, adopt=options.adopt), *holds]
+
+
+def _path_notes(survey: StackSurvey) -> list[str]:
+    """Return the warnings about changed paths, and what each new path becomes. A rollback gets neither."""
+    if survey.rollback:
+        return []
+    warnings = (change.warning for change in survey.path_changes())
+    return [*warnings, *path_notes(survey.spec.contents, data_request(survey).earlier)]
 
 
 def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:

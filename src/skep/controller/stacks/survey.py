@@ -20,9 +20,10 @@ from skep.model.state import Deploy, ServiceImage
 from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stacks.objects import Inventory, references
+from skep.planner.volumes.paths import PathChange, path_changes
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
-from skep.store.documents import SpecDocument
+from skep.store.documents import SpecDocument, spec_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,11 @@ class StackSurvey:
         """The stack's workload of this name, unless it is being deleted."""
         found = self.stored.get(name)
         return found if found and found.owner and found.owner.stack == self.spec.name and not found.removed else None
+
+    def path_changes(self) -> list[PathChange]:
+        """The changes of mounts for which a delivery is held."""
+        specs = (spec_of(one.spec) for name, one in self.stored.items() if self.own_workload(name) and not one.fault)
+        return path_changes([spec for spec in specs if isinstance(spec, WorkloadSpec)], self.workloads)
 
     def new_workloads(self) -> list[WorkloadSpec]:
         """The services that the request starts for the first time."""

@@ -12,7 +12,7 @@ from skep.model.source import SourceRecord, SyncState
 from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.source.progress import Blocked, Obstacle, StackStates, Syncs, is_refused, moved
-from skep.planner.volumes.swaps import keeping_advice, successors, swap_cause, volume_uses
+from skep.planner.volumes.swaps import by_hand_command, keeping_advice, successors, swap_cause, volume_uses
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,8 +88,12 @@ def swap_advice(swap: VolumeSwap) -> str:
     if others := sorted({old.stack for new, old in pairs.items() if old.stack != new.stack}):
         removals = " and ".join(f"`skep stack rm {stack}`" for stack in others)
         sentences.append(f"If the stack was renamed, then run {removals}, which deletes no volume.")
-    pins = (f"`skep volume pin {new.volume} {pairs[new].node if new in pairs else 'NODE'}`" for new in swap.added)
-    sentences.append(f"If an empty start is meant, run {' and '.join(pins)} instead.")
+    # A pin does not end the hold of a path that changes within its stack (`planner/volumes/paths.py`).
+    by_hand = {new.stack for new, old in pairs.items() if new.stack == old.stack and (new.path or old.path)}
+    pinned = (new for new in swap.added if new.stack not in by_hand)
+    commands = [f"`skep volume pin {new.volume} {pairs[new].node if new in pairs else 'NODE'}`" for new in pinned]
+    commands += (f"`{by_hand_command(stack)}`" for stack in sorted(by_hand))
+    sentences.append(f"If an empty start is meant, run {' and '.join(commands)} instead.")
     return " ".join(sentences)
 
 

@@ -5,6 +5,8 @@ A volume's name comes from its stack's name and its key. So a renamed stack or k
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from skep.model.folder import STACKS
+from skep.model.paths import mounted_paths, path_key
 from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSwap, VolumeUse, kept_volumes
 from skep.planner.explain.object_problems import listing
@@ -17,7 +19,8 @@ def volume_uses(specs: Iterable[WorkloadSpec]) -> dict[str, VolumeUse]:
         kept = kept_volumes(spec, written=True)
         for mount in spec.mounts:
             if spec.stack and mount.source in kept:
-                use = VolumeUse(mount.source, spec.stack.stack, f"{spec.stack.service}:{mount.target}")
+                path = mounted_paths(spec).get(mount.target, "")
+                use = VolumeUse(mount.source, spec.stack.stack, f"{spec.stack.service}:{mount.target}", path=path)
                 uses.setdefault(mount.source, use)
     return uses
 
@@ -56,10 +59,25 @@ def swap_cause(swap: VolumeSwap) -> str:
 def keeping_advice(swap: VolumeSwap) -> str:
     """The sentence that says how to keep the dropped volumes in use."""
     pairs = successors(swap)
-    edits = [f"`name: {old.volume}` to volume {new.key} of stack {new.stack}" for new, old in pairs.items()]
+    edits = [
+        naming_edit(new.stack, new.path, old.volume)
+        if new.path
+        else f"`name: {old.volume}` to volume {new.key} of stack {new.stack}"
+        for new, old in pairs.items()
+    ]
     if others := [f"`name: {old.volume}`" for old in swap.dropped if old not in pairs.values()]:
         edits.append(f"{' or '.join(others)} to the volume that takes its place, if any")
     return f"Add {', and '.join(edits)}, which keeps the data"
+
+
+def naming_edit(stack: str, path: str, volume: str) -> str:
+    """The line that gives a path an existing volume, and its place."""
+    return f"`{path_key(path)}: {{name: {volume}}}` to the top-level `volumes` of stack {stack}"
+
+
+def by_hand_command(stack: str) -> str:
+    """The command that deploys a stack of the installation's folder without any hold."""
+    return f"skep stack deploy -c {STACKS}/{stack} {stack} --resolve-image changed --wait"
 
 
 def swap_warning(swap: VolumeSwap) -> str:

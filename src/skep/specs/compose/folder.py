@@ -3,14 +3,14 @@
 import errno
 import posixpath
 from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 from skep.model.build_record import Records, decode_records
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
-from skep.specs.compose.host import Host
+from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
 from skep.specs.parse import SourceFile, parse
 from skep.specs.short_forms import name_fault
@@ -103,6 +103,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
         env_secret=lambda path: _env_secret(files, path),
         is_folder=True,
         records=lambda: recorded_builds(files.read),
+        stack_folder=StackFolder(f"{_ROOT}/{STACKS}/{name}", lambda path: _entries_inside(files, _inside(path))),
     )
     stack = read_stack([file], name, host)
     text = request_text(StackSpec(name, stack.contents))
@@ -124,6 +125,18 @@ def _env_secret(files: FolderFiles, path: str) -> str | None:
     file = env_secret_file(posixpath.normpath(path).removeprefix(f"{_ROOT}/"))
     exists = file and SECRETS in _entries(files, ".") and posixpath.basename(file) in _entries(files, SECRETS)
     return f"{_ROOT}/{file}" if exists else None
+
+
+def _entries_inside(files: FolderFiles, path: str) -> Collection[str]:
+    """All names in a folder. Only a read refuses a link that leads out of the installation's folder."""
+    try:
+        names = files.entries(path)
+    except FileNotFoundError:
+        files.read(path)
+        raise
+    with suppress(IsADirectoryError):
+        files.read(path)
+    return names
 
 
 def _stack_file(name: str, entries: Collection[str]) -> str:

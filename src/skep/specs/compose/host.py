@@ -3,7 +3,7 @@
 import errno
 import posixpath
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -25,6 +25,18 @@ _ENCRYPTED = (
 
 
 @dataclass(frozen=True, slots=True)
+class StackFolder:
+    """The folder `stacks/NAME` of an installation, by its absolute path.
+
+    entries: the names in a folder, by its absolute path. Raises NotADirectoryError for a file, FileNotFoundError, or
+        another OSError for a path that leads out of the installation's folder.
+    """
+
+    directory: str
+    entries: Callable[[str], Collection[str]]
+
+
+@dataclass(frozen=True, slots=True)
 class Host:
     """The machine that has the stack files.
 
@@ -39,6 +51,7 @@ class Host:
     is_folder: the files are an installation's folder, which must give the same stack on every machine.
     in_installation: whether a command runs in an installation, where users expect skep to decrypt.
     records: returns the builds that the installation has recorded, or raises InvalidError. None ignores `build`.
+    stack_folder: set if the stack is one of an installation. Its `./paths` are then no bind mounts (`paths.py`).
     """
 
     read: Callable[[str], bytes]
@@ -49,6 +62,7 @@ class Host:
     in_installation: Callable[[], bool] = lambda: False
     is_folder: bool = False
     records: Callable[[], Records] | None = field(default=None, kw_only=True)
+    stack_folder: StackFolder | None = field(default=None, kw_only=True)
     env_secret: Callable[[str], str | None] = lambda path: None
 
 

@@ -180,7 +180,7 @@ class Loader:
             return None
         scope.variables.interpolate(root, file)
         context = Context(self._report, scope.directory, self._host.environment.get("HOME"), self._host.exists)
-        context = replace(context, variable=scope.variables.get)
+        context = replace(context, variable=scope.variables.get, replaces_paths=bool(self._host.stack_folder))
         document: Section | None = context.read(STACK_FILE, root, Place(file, root.line))
         return document
 

@@ -2,7 +2,8 @@
 
 import re
 
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at
+from skep.model.paths import PATH_LABEL
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import Namespace, is_external, omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place
@@ -11,6 +12,9 @@ from skep.specs.compose.short_syntax import file_mode
 from skep.specs.compose.yaml_tree import Node
 
 PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
+
+RELATIVE = "relative"
+"""The key of a mount that `paths.py` must replace. Its value is the source as written."""
 
 _PART = r"((?:[a-zA-Z]:[^:]*|[^:]+))"
 _SHORT = re.compile(rf"(?>{_PART})(?::(?>{_PART})(?::{_PART})?)?")
@@ -76,16 +80,20 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
     if kind not in ("tmpfs", "volume") and not source:
         raise ValueError(f"a {kind} mount needs a source")
     if kind == "bind" and not _WINDOWS_PATH.match(source):
-        if context.report.is_folder and not source.startswith("/"):
-            raise ValueError(
-                "the hosts do not have the installation's folder; use `configs` for files, a named volume for data, "
-                "or an absolute path on the hosts"
-            )
-        mount["source"] = context.path(source, place)
-        _note_creation(
-            mount, is_short=isinstance(node.value, str), is_local=not source.startswith("/"), context=context
-        )
+        _resolve_source(mount, place, is_short=isinstance(node.value, str), context=context)
     return mount
+
+
+def _resolve_source(mount: Section, place: Place, *, is_short: bool, context: Context) -> None:
+    """Make the source of a bind mount absolute."""
+    source = mount["source"]
+    if context.report.is_folder and source.startswith("~"):
+        raise ValueError("~ differs between machines; write a ./path, a named volume or an absolute path on the hosts")
+    mount["source"] = context.path(source, place)
+    if context.replaces_paths and not source.startswith(("/", "~")):
+        mount[RELATIVE] = source
+    else:
+        _note_creation(mount, is_short=is_short, is_local=not source.startswith("/"), context=context)
 
 
 def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: Context) -> None:
@@ -162,4 +170,6 @@ def _volume_options(mount: Section, volume: Section, namespace: Namespace) -> Js
         options["Labels"] = namespace.labels(volume)
         if volume.get("driver") or "driver_opts" in volume:
             options["DriverConfig"] = omit_empty(Name=volume.get("driver"), Options=volume.get("driver_opts"))
+    if "path" in mount:
+        options["Labels"] = {**object_at(options, "Labels"), PATH_LABEL: mount["path"]}
     return options

@@ -18,6 +18,7 @@ from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
 from skep.specs.compose.loader import Loader
+from skep.specs.compose.paths import replace_paths
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import EXTENSION, Section
@@ -125,6 +126,8 @@ def read_stack(
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
     built = builds.take_builds(namespace, host)
+    if host.stack_folder:
+        replace_paths(namespace, host.stack_folder, sources)
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)

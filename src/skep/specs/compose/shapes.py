@@ -79,13 +79,17 @@ class Preset(Section):
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """The surroundings of a file. `directory` is the base of its relative paths, and `home` replaces `~`."""
+    """The surroundings of a file. `directory` is the base of its relative paths, and `home` replaces `~`.
+
+    replaces_paths: a mount with a relative source is left to `paths.py`.
+    """
 
     report: Report
     directory: str
     home: str | None
     exists: Callable[[str], bool]
     variable: Callable[[str, Place], str | None] = field(default=lambda name, place: None, kw_only=True)
+    replaces_paths: bool = False
 
     def read(self, shape: "Shape", node: Node, place: Place) -> Any:
         """Apply a shape. Returns None if the value is invalid or ignored."""

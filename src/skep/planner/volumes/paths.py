@@ -1,0 +1,132 @@
+"""Says what a stack's `./paths` become, and finds the changes of mounts that would leave data behind.
+
+A path's volume is named after its spelling, and exists only while the folder has no file there. So a small edit can
+replace it. The server holds such a delivery, and only a deploy by hand carries it out.
+"""
+
+import posixpath
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from skep.model.json import list_at, object_at
+from skep.model.paths import PATH_LABEL, mounted_paths
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack import StackContents
+from skep.planner.volumes.swaps import by_hand_command, naming_edit
+
+
+def path_notes(contents: StackContents, earlier: StackContents) -> list[str]:
+    """A line for each path of a stack, unless its `earlier` contents had the same object for that path."""
+    said = set(_described(earlier))
+    return sorted(set(_described(contents)) - said)
+
+
+def _described(contents: StackContents) -> Iterator[str]:
+    for service in contents.services:
+        for mount in map(object_at, list_at(service.body, "TaskTemplate", "ContainerSpec", "Mounts")):
+            if path := object_at(mount, "VolumeOptions", "Labels").get(PATH_LABEL):
+                scope = "" if str(path).startswith("./") else ". Another stack with this path gets another volume"
+                yield f"{path} becomes volume {mount.get('Source')}{scope}"
+    for kind, objects in (("config", contents.configs), ("secret", contents.secrets)):
+        for data in objects:
+            if path := object_at(data.body, "Labels").get(PATH_LABEL):
+                yield f"{path} becomes {kind} {data.name}, and is read-only now"
+
+
+@dataclass(frozen=True, slots=True)
+class PathChange:
+    """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it."""
+
+    stack: str
+    service: str
+    effect: str
+    remedy: str
+
+    @property
+    def refusal(self) -> str:
+        """The reason to hold a delivery."""
+        return f"the deploy is held, because {self.effect}. {self.remedy}. {self._way_past}"
+
+    @property
+    def warning(self) -> str:
+        """The note in a plan, which may be that of a delivery or of a deploy by hand."""
+        return f"warning: {self.effect}. An install or a push of this is held. {self.remedy}. {self._way_past}"
+
+    @property
+    def _way_past(self) -> str:
+        return f"If the change is meant, deploy it once by hand: `{by_hand_command(self.stack)}`"
+
+
+def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
+    """The targets that leave a path's volume, or that get one in place of other content.
+
+    Both lists are the workloads of one stack. A new service is compared with those that have left the file, since it
+    may be one of them under another name.
+    """
+    by_name = {spec.name: spec for spec in deployed}
+    left = [spec for spec in deployed if all(spec.name != other.name for other in wanted)]
+    mounted = {mount.source for spec in wanted for mount in spec.mounts}
+    changes: list[PathChange] = []
+    for new in wanted:
+        if old := by_name.get(new.name):
+            changes += _of_mounts(old, new, old.mounts)
+            changes += _of_files(old, new)
+            continue
+        for old in left:
+            dropped = [mount for mount in old.mounts if mount.source not in mounted and _mount_at(new, mount.target)]
+            changes += _of_mounts(old, new, dropped)
+    return changes
+
+
+def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) -> Iterator[PathChange]:
+    """The changes of these `mounts` of the old workload."""
+    for before in mounts:
+        after = _mount_at(new, before.target)
+        has_data = before.source and not (before.read_only or before.disposable)
+        if not has_data or (after and after.source == before.source):
+            continue
+        old_path = mounted_paths(old).get(before.target, "")
+        new_path = mounted_paths(new).get(after.target, "") if after else ""
+        if not (old_path or new_path):
+            continue
+        data = f"volume {before.source}" if before.type == "volume" else before.source
+        effect = f"{new.name} would no longer have the data of {data} at {before.target}"
+        if after and after.source:
+            effect += f", but {'volume ' if after.type == 'volume' else ''}{after.source}"
+        yield _change(new, effect, _remedy(new, before, old_path, new_path))
+
+
+def _remedy(new: WorkloadSpec, before: Mount, old_path: str, new_path: str) -> str:
+    assert new.stack is not None
+    if before.type != "volume":
+        return 'To keep the data, first copy it: see "Bring existing data" in docs/deploy.md'
+    if new_path:
+        return f"To keep the data, add {naming_edit(new.stack.stack, new_path, before.source)}"
+    if _has_file_at(new, before.target):
+        return f"To keep the data, mount {old_path} there, and remove any file of that name from the folder"
+    return f"To keep the data, mount {old_path} there again, or a volume with `name: {before.source}`"
+
+
+def _of_files(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[PathChange]:
+    """The configs and secrets of the old workload that turn into the volume of a path."""
+    for target, path in mounted_paths(new).items():
+        if _has_file_at(old, target):
+            effect = f"{new.name} would get an empty folder in place of its file {target}"
+            yield _change(new, effect, f"The file {path} is missing: add it, and check that git does not ignore it")
+
+
+def _change(spec: WorkloadSpec, effect: str, remedy: str) -> PathChange:
+    assert spec.stack is not None
+    return PathChange(spec.stack.stack, spec.stack.service, effect, remedy)
+
+
+def _mount_at(spec: WorkloadSpec, target: str) -> Mount | None:
+    return next((mount for mount in spec.mounts if _is_same(mount.target, target)), None)
+
+
+def _has_file_at(spec: WorkloadSpec, target: str) -> bool:
+    return any(_is_same(file.target, target) for file in (*spec.configs, *spec.secrets))
+
+
+def _is_same(target: str, other: str) -> bool:
+    return posixpath.normpath(target) == posixpath.normpath(other)

@@ -1,0 +1,282 @@
+"""Turns the `./paths` that an installation's services mount into configs, secrets and volumes.
+
+It rewrites the merged project as if the user had defined those objects, so the later steps know nothing of paths.
+Git has no empty folders, so an empty folder counts as missing. `model/paths.py` has the names.
+"""
+
+import errno
+import json
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+
+from skep.model.folder import SUFFIX
+from skep.model.paths import PATH_LABEL, path_key
+from skep.specs.compose.bodies import Namespace, is_external
+from skep.specs.compose.host import Files, StackFolder
+from skep.specs.compose.mounts import RELATIVE
+from skep.specs.compose.objects import DATA_NAME_MAX
+from skep.specs.compose.report import FILES, Place
+from skep.specs.compose.shapes import EXTENSION, Section
+
+PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".DS_Store")
+"""The files that do not make a folder full."""
+
+LISTED_MAX = 8
+"""The most files of a folder for which an error prints the `configs` lines."""
+
+SCRIPT_MODE = 0o555
+
+_FILE_NAME = re.compile(r".+\.(?!d$)[a-zA-Z][a-zA-Z0-9]{0,9}|[A-Z][a-z]+file|\.(?:env|ht[a-z]+|[a-z]+rc)")
+_SQLITE = b"SQLite format 3\0"
+_PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z0-9 ]*PRIVATE KEY[A-Z ]*-----|AGE-SECRET-KEY-1[A-Z0-9]{58}")
+_IMPORT = 'To copy files into it, see "Bring existing data" in docs/deploy.md'
+
+
+@dataclass(frozen=True, slots=True)
+class _Use:
+    """A mount of a path by a service. `path` is written from the stack's folder."""
+
+    service: Section
+    mount: Section
+    path: str
+
+    @property
+    def place(self) -> Place:
+        return self.mount.at("source")
+
+    @property
+    def source(self) -> str:
+        """The absolute path."""
+        return str(self.mount["source"])
+
+    @property
+    def target(self) -> str:
+        return str(self.mount.get("target", ""))
+
+    @property
+    def key(self) -> str:
+        return path_key(self.path)
+
+
+def replace_paths(namespace: Namespace, folder: StackFolder, files: Files) -> None:
+    """Replace each mount of a path in the project, in place. A mount with an error becomes a volume."""
+    _Replacer(namespace, folder, files).run()
+
+
+class _Replacer:
+    def __init__(self, namespace: Namespace, folder: StackFolder, files: Files) -> None:
+        self._project = namespace.project
+        self._stack = namespace.stack
+        self._report = namespace.report
+        self._folder = folder
+        self._files = files
+        self._declared = set(self._project.section("volumes").places)
+        """The keys of the user's own volumes. With such a key, any path but a file is that volume."""
+        self._volume_uses: list[_Use] = []
+
+    def run(self) -> None:
+        services = self._project.section("services")
+        for name, written in services.items():
+            if any(RELATIVE in mount for mount in written.get("volumes", ())):
+                services[name] = self._replaced(written)
+        for use in self._volume_uses:
+            self._fail(use, self._volume_fault(use))
+
+    def _replaced(self, written: Section) -> Section:
+        """A copy of a service without paths. The original may share its parts with a service that extends it."""
+        service = written.without()
+        service["volumes"] = []
+        for mount in written["volumes"]:
+            if RELATIVE not in mount:
+                service["volumes"].append(mount)
+                continue
+            path = posixpath.relpath(mount["source"], self._folder.directory)
+            self._add(_Use(service, mount, path if path.split("/")[0] in (".", "..") else f"./{path}"))
+        return service
+
+    def _add(self, use: _Use) -> None:
+        """Give the service the object that its path stands for."""
+        if not use.target.startswith("/"):
+            self._fail(use, "needs an absolute path in the container as its target")
+        elif use.source.endswith(SUFFIX):
+            self._add_file("secrets", use)
+            return
+        else:
+            try:
+                self._check_folder(use)
+            except NotADirectoryError:
+                self._add_config(use)
+                return
+            except OSError as error:
+                advice = "Move it into the stack's folder, or mount a named volume or an absolute path on the hosts"
+                self._fail(use, f"cannot be used: {error.strerror}. {advice}")
+        self._add_volume(use)
+
+    def _fail(self, use: _Use, fault: str) -> None:
+        if fault:
+            self._report.error(use.place, f"{use.place.quote(use.path)} {fault}")
+
+    # --- The folder
+
+    def _check_folder(self, use: _Use) -> None:
+        """Report a folder with files, or else note the use of a volume. Raises NotADirectoryError for a file."""
+        try:
+            names = sorted(self._folder.entries(use.source))
+        except FileNotFoundError:
+            self._require_absent(use.source)
+            names = []
+        found = [] if use.key in self._declared else list(islice(self._walk(use, "", names), LISTED_MAX + 1))
+        if found:
+            self._fail(use, _full_folder_fault(use, found))
+        else:
+            self._volume_uses.append(use)
+
+    def _require_absent(self, source: str) -> None:
+        """Raise OSError if a path that cannot be opened leads through a broken link or a file."""
+        parent, name = posixpath.split(source)
+        try:
+            is_listed = name in self._folder.entries(parent)
+        except FileNotFoundError:
+            self._require_absent(parent)
+            return
+        except NotADirectoryError:
+            raise OSError(errno.EINVAL, f"{posixpath.basename(parent)} is not a folder") from None
+        if is_listed:
+            raise OSError(errno.EINVAL, f"{name} is a link to nothing")
+
+    def _walk(self, use: _Use, below: str, names: Sequence[str]) -> Iterator[str]:
+        """The files among the `names` of a folder `below` the path, and in its folders."""
+        for name in (posixpath.join(below, name) for name in names if name not in PLACEHOLDERS):
+            self._report.count(FILES, 1, use.place)
+            try:
+                inner = sorted(self._folder.entries(f"{use.source}/{name}"))
+            except OSError:
+                yield name
+            else:
+                yield from self._walk(use, name, inner)
+
+    # --- Files
+
+    def _add_config(self, use: _Use) -> None:
+        content = self._files.content(use.source, use.place)
+        if content is None:
+            return
+        if fault := _content_fault(use, content):
+            self._fail(use, fault)
+            return
+        reference = self._add_file("configs", use)
+        if content.startswith(b"#!"):
+            reference["mode"] = SCRIPT_MODE
+
+    def _add_file(self, kind: str, use: _Use) -> Section:
+        """Define a config or secret, and return the service's new reference to it."""
+        key = path_key(use.path, min(len(use.key), DATA_NAME_MAX - len(self._stack) - 1))
+        definition = Section(use.place, labels=Section(use.place, **{PATH_LABEL: use.path}))
+        definition.put("file", use.source, use.place)
+        if self._define(kind, key, definition) != definition:
+            self._fail(use, f"needs the key {key}, which the top-level {kind} already have; rename that one")
+        reference = Section(use.place, source=key, target=use.target)
+        use.service[kind] = [*use.service.get(kind, ()), reference]
+        return reference
+
+    def _define(self, kind: str, key: str, definition: Section) -> Section:
+        """Add a top-level object unless its key exists. Returns the object that has the key."""
+        defined = self._project.setdefault(kind, Section(self._project.place))
+        if key not in defined:
+            defined.put(key, definition, definition.place)
+        return self._project.section(kind, key)
+
+    # --- Volumes
+
+    def _add_volume(self, use: _Use) -> None:
+        self._define("volumes", use.key, Section(use.place))
+        mount = use.mount.without("bind", RELATIVE)
+        mount.update(type="volume", source=use.key, path=use.path)
+        use.service["volumes"].append(mount)
+        own = use.service.section(EXTENSION)
+        if "dump_of" in own and posixpath.normpath(own["dump_of"]) == posixpath.normpath(use.mount[RELATIVE]):
+            use.service[EXTENSION] = own.without()
+            use.service[EXTENSION]["dump_of"] = use.key
+
+    def _volume_fault(self, use: _Use) -> str:
+        """Why a missing or empty path cannot be a volume, or ""."""
+        for other in self._volume_uses:
+            if use.source.startswith(f"{other.source}/"):
+                outer = other.place.quote(other.path)
+                return f"lies inside {outer}, but each would become a volume of its own. Move it out of {outer}"
+            if other.key == use.key and other.path != use.path:
+                return f"would share a volume with {other.place.quote(other.path)}; rename one"
+        if use.key not in self._declared and (sign := self._sign_of_file(use)):
+            return f"is missing or empty, and {sign}. Add the file, and commit it. For an empty volume, {_declare(use)}"
+        if _has_several_tasks(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
+            return (
+                "would be another volume on each node, without a backup, because the service is global or has several "
+                f"replicas. Run one replica. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
+            )
+        return ""
+
+    def _sign_of_file(self, use: _Use) -> str:
+        """The reason to think that a missing path should have content, or ""."""
+        if _FILE_NAME.fullmatch(posixpath.basename(use.source)):
+            return "is named like a file"
+        if all(other.mount.get("read_only") for other in self._volume_uses if other.path == use.path):
+            return "is only mounted read-only"
+        if use.mount.section("bind").get("create_host_path") is False:
+            return "has `create_host_path: false`"
+        return ""
+
+
+def _has_several_tasks(service: Section) -> bool:
+    deploy = service.section("deploy")
+    counts = (deploy.get("replicas", 1), service.get("scale", 1), service.section(EXTENSION).get("replicas_per_run", 1))
+    return deploy.get("mode", "").startswith("global") or max(counts) > 1
+
+
+def _keeps_local_data(volume: Section) -> bool:
+    is_local = volume.get("driver", "local") == "local" and not (volume.get("driver_opts") or is_external(volume))
+    return is_local and not volume.section(EXTENSION).get("disposable")
+
+
+def _declare(use: _Use, settings: str = "{}") -> str:
+    return f"add `{use.key}: {settings}` to the top-level `volumes`"
+
+
+def _content_fault(use: _Use, content: bytes) -> str:
+    """Why a file cannot be a config, or ""."""
+    folder = f"mount a folder for data, such as `./data:{posixpath.dirname(use.target).rstrip('/') or '/data'}`"
+    if not content:
+        return f"is empty, which a config cannot be. Give it content. If the service writes it, {folder}"
+    if content.startswith(_SQLITE):
+        return f"is an SQLite database, which would keep no change as a config. Instead, {folder}. {_IMPORT}"
+    if _PRIVATE_KEY.search(content):
+        return (
+            "has a private key, which a config does not hide. Store it with `skep secret set NAME`, delete the file, "
+            f"and mount `../../secrets/NAME{SUFFIX}:{use.target}`"
+        )
+    return ""
+
+
+def _full_folder_fault(use: _Use, found: Sequence[str]) -> str:
+    """The error for a folder with files. `found` are its first files, by their paths inside it."""
+    listed = {re.sub(r"[^a-zA-Z0-9._-]", "-", name).strip("._-") or "file": name for name in found[:LISTED_MAX]}
+    written = use.mount[RELATIVE]
+    references = (f"{{source: {key}, target: {_scalar(use.target, name)}}}" for key, name in listed.items())
+    definitions = (f"{key}: {{file: {_scalar(written, name)}}}" for key, name in listed.items())
+    more = ", and likewise for its further files" if len(found) > len(listed) else ""
+    return (
+        "is a folder with files, which the hosts do not have. "
+        f"(1) For settings, replace the mount by `configs: [{', '.join(references)}]`, and add "
+        f"`configs: {{{', '.join(definitions)}}}` at the top level{more}. "
+        f"(2) For data, {_declare(use)}. That is the volume which the path has had so far, if any. It does not get "
+        f"these files. {_IMPORT}. "
+        "(3) For source code, delete the mount, and put the code into the image"
+    )
+
+
+def _scalar(folder: str, name: str) -> str:
+    """The path of a file in a folder, as a value of a stack file."""
+    path = posixpath.join(folder, name)
+    return path if re.fullmatch(r"[\w./-]+", path) else json.dumps(path.replace("$", "$$"), ensure_ascii=False)
