@@ -25,6 +25,7 @@ class Check(StrEnum):
     PROXIES = "proxies"
     DOMAINS = "domains"
     IPV6 = "ipv6"
+    PORTS = "ports"
     CERTIFICATES = "certificates"
     DISK = "disk"
     INODES = "inodes"

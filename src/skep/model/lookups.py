@@ -50,4 +50,4 @@ def resolve_fault(unresolved: Unresolved | None) -> str:
     """The reason why `--resolve` cannot be followed, or ""."""
     if unresolved is None or not unresolved.needs_registry:
         return ""
-    return f"{unresolved.message}. Try again later, name the image by its digest, or leave out --resolve"
+    return f"{unresolved.message}. Try again later, name the image by its digest, or leave out --resolve or --pull"

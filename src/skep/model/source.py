@@ -132,7 +132,10 @@ class SyncAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SourceStackPlan:
-    """The effect of a sync on a stack. `plan` is null unless it is deployed or removed. `faults` explain `fail`."""
+    """The effect of a sync on a stack. `faults` explain `fail`.
+
+    `plan` is null unless the stack is deployed or removed, or its deploy is held for a user to read.
+    """
 
     name: str
     action: SyncAction

@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -42,6 +43,7 @@ def install(
     any_version: bool,
     rollback_on_failure: bool,
     build: bool,
+    pull: bool,
     **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
@@ -54,6 +56,7 @@ def install(
     The last lines say whether each domain answers. A new one that still lacks its DNS record is no failure.
 
     A service with `build:` and no `image` is built on one host, if it has never been built. --build builds it again.
+    An unchanged tag keeps its running image. --pull rolls out the tags that have moved, also with a [source].
 
     With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
     resume`. It changes no running site, and no host that the folder does not list.
@@ -73,6 +76,8 @@ def install(
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version})
+    if pull and allowed.restore:
+        raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
@@ -86,7 +91,8 @@ def install(
         allowed.adopt,
         no_backup=no_backup,
         rollback_on_failure=rollback_on_failure,
-        handover=_handover(secrets, settings, stacks, allowed),
+        pull=pull,
+        handover=replace(_handover(secrets, settings, stacks, allowed), pulls=pull),
         rebuilder=rebuilder,
     )
     builder = FolderBuilder(

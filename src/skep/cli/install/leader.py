@@ -14,7 +14,7 @@ from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded
 from skep.cli.install.source import Handover
-from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
+from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
 from skep.cli.output import plain
 from skep.cli.polling import reject_stale
 from skep.cli.url_wait import probed_views
@@ -40,6 +40,7 @@ class ApiLeader:
     adopt: bool
     no_backup: bool = field(default=False, kw_only=True)
     rollback_on_failure: bool = field(default=False, kw_only=True)
+    pull: bool = field(default=False, kw_only=True)
     handover: Handover = field(default_factory=Handover, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
@@ -92,10 +93,10 @@ class ApiLeader:
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
         source = self.handover.plan(client, self.stacks)
         stacks = StacksPlan([], has_work=False)
-        if not self.handover.has_stacks:
+        if self.pull or not self.handover.has_stacks:
             # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
             asked = None if self._rebuild_plan else client
-            stacks = plan_stacks(asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup)
+            stacks = plan_stacks(asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup, pull=self._pull())
         self._told = stacks.lines
         sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, "Source": source.lines}
         unfinished = self._unfinished(client) if client and is_final and not groups else []
@@ -106,6 +107,11 @@ class ApiLeader:
             is_settled=stacks.is_settled and source.is_settled and not unfinished,
             deploys_stacks=not self.handover.has_stacks,
         )
+
+    def _pull(self) -> Pull:
+        if not self.pull:
+            return Pull.NO
+        return Pull.ONLY if self.handover.has_stacks else Pull.TOO
 
     def _unfinished(self, client: Client) -> list[str]:
         """The plan's lines for work that an install would do without any step on a host."""
@@ -150,6 +156,8 @@ class ApiLeader:
         if self.handover.has_stacks:
             unopened = deliver_repositories(client, self.settings, may_create=not self.rebuilder)
             failures += dict.fromkeys(unopened.values())
+            if self.pull:
+                failures += self._deploy(client, (), require_lock)
         elif self.rebuilder:
             self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
         else:
@@ -215,6 +223,7 @@ class ApiLeader:
                 skipped=skipped,
                 require_lock=require_lock,
                 rollback_on_failure=self.rollback_on_failure,
+                pull=self._pull(),
             )
         except CommandError as error:
             return [str(error)]

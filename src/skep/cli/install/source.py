@@ -94,6 +94,7 @@ class Handover:
 
     `options` are the folder's. On a Swarm that `is_new`, which may be a copy, the source begins paused.
 
+    pulls: the install rolls out moved tags, whoever deploys the stacks.
     has_stacks: at the last look, the source had taken the stacks over.
     """
 
@@ -102,6 +103,7 @@ class Handover:
     warnings: Sequence[str] = ()
     is_new: bool = False
     has_stacks: bool = False
+    pulls: bool = False
 
     # --- The plan
 
@@ -127,7 +129,8 @@ class Handover:
         differs = client.get(SERVERS_PATH)["setup"] != self.setup
         lines = ["record machines.yaml and skep.toml as installed"] if differs else []
         if self.has_stacks:
-            lines += ["The source deploys the stacks, so this install deploys none.", *self._change_warnings(view)]
+            work = "only rolls out moved tags" if self.pulls else "deploys none"
+            lines += [f"The source deploys the stacks, so this install {work}.", *self._change_warnings(view)]
             marks = {delivery["stack"]: delivery["mark"] for delivery in client.get("/v1/deliveries")}
             others = (stack.spec.key for stack in stacks if marks.get(stack.spec.name) != stack.mark)
             lines += (f"{key}: this folder's version is not deployed. Push it, or pull the branch" for key in others)

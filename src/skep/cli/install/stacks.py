@@ -8,10 +8,11 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from typing import Any, TypeVar
 
 from skep.cli.api_requests import quoted
-from skep.cli.client import Client
+from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.machines import WHY
 from skep.cli.output import INDENT, plain
@@ -40,7 +41,17 @@ _ACTIONS = {
     Verdict.UNCONFIRMED: "deploy again, because no install has seen its deploy succeed",
     Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
+    Verdict.MOVED: "deploy again, because of --pull",
 }
+
+
+class Pull(Enum):
+    """Whether an install looks the tags of unchanged images up again."""
+
+    NO = auto()
+    TOO = auto()
+    ONLY = auto()
+    """The source deploys the stacks, so the install sends only those whose files are deployed already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +71,11 @@ class StacksPlan:
 class _Comparison:
     """The folder's stacks beside the server's. `due` are those to deploy. The `skipped` ones are left out."""
 
-    def __init__(self, client: Client, stacks: Sequence[FolderStack], skipped: Collection[str] = ()) -> None:
+    def __init__(
+        self, client: Client, stacks: Sequence[FolderStack], skipped: Collection[str] = (), pull: Pull = Pull.NO
+    ) -> None:
+        self._pull = pull
+        self._lookup_notes: list[str] = []
         self._stacks = {stack.spec.name: stack for stack in stacks if stack.spec.name not in skipped}
         self._last = {
             view["stack"]: DeliveryView(
@@ -78,7 +93,10 @@ class _Comparison:
             self._views.pop(f"stack/{name}", None)
         self._unmanaged = [view["name"] for view in client.get("/v1/unmanaged-stacks") if view["name"] not in skipped]
         self.verdicts = {name: self._verdict(name) for name in self._stacks}
-        self.due = {name: stack for name, stack in self._stacks.items() if self.verdicts[name].deploys}
+        if pull is not Pull.NO:
+            delivered = [name for name, verdict in self.verdicts.items() if verdict is Verdict.DELIVERED]
+            self.verdicts |= {name: Verdict.MOVED for name in delivered if self._may_have_moved(client, name)}
+        self.due = {name: stack for name, stack in self._stacks.items() if self._is_due(self.verdicts[name])}
         self.specs = [stack.spec for stack in self.due.values()]
         self.needs = needs_of(self.specs, self._last.values())
 
@@ -87,6 +105,29 @@ class _Comparison:
             return Verdict.CHANGED
         reasons = {condition["reason"] for condition in view["conditions"]}
         return judge(self._stacks[name].mark, self._last.get(name), reasons)
+
+    def _is_due(self, verdict: Verdict) -> bool:
+        return verdict is Verdict.MOVED if self._pull is Pull.ONLY else verdict.deploys
+
+    def _may_have_moved(self, client: Client, name: str) -> bool:
+        """Whether a tag of a delivered stack has moved. A refused lookup counts, so that its deploy reports it."""
+        try:
+            [plan] = _send(client, "/v1/plan", [self._stacks[name]], resolve=True)
+        except CommandError as error:
+            if is_outage(error):
+                raise
+            return True
+        if plan["stack"]["unreachable"] or any(map(_has_new_image, plan["stack"]["services"])):
+            return True
+        self._lookup_notes += (f"stack/{name}: {plain(note)}" for note in plan["stack"]["notes"])
+        return False
+
+    def pull_conditions(self, names: Iterable[str]) -> dict[str, Any]:
+        """The part of a request that keeps it from undoing a push that has come in between."""
+        if self._pull is not Pull.ONLY:
+            return {}
+        views = (self._views[f"stack/{name}"] for name in names)
+        return {"ifGenerations": [{"key": view["key"], "generation": view["generation"]} for view in views]}
 
     def by_hand(self, name: str) -> str:
         """The change that someone has made since the last delivery, if any. A rollback by skep is none."""
@@ -119,7 +160,10 @@ class _Comparison:
             )
 
     def notes(self) -> Iterator[str]:
-        """Name all that differs from the folder and stays."""
+        """Name all that differs from the folder and stays, and the tags that no registry has answered for."""
+        yield from self._lookup_notes
+        if self._pull is Pull.ONLY:
+            return
         for view in self._views.values():
             if view["kind"] == "stack" and view["name"] in self._stacks:
                 yield from (f"{view['key']}: {plain(note)}" for note in self._stack_notes(view["name"], view))
@@ -147,12 +191,23 @@ class _Comparison:
 
         A rollback stays, so that the next install causes no second outage. It does not make the deploy a success.
         """
+        if self._pull is Pull.ONLY:
+            return self._unpulled()
         return [
             f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
             f"Correct its files, or try them again: `{self._command(name)}"
             + (" --rollback-on-failure`" if self._undone(name) else "`")
             for name, verdict in self.verdicts.items()
             if verdict is Verdict.ABANDONED
+        ]
+
+    def _unpulled(self) -> list[str]:
+        """A failure for each stack of the source whose tags this folder cannot have looked up."""
+        pulled = {name for name, verdict in self.verdicts.items() if verdict in (Verdict.DELIVERED, Verdict.MOVED)}
+        return [
+            f"stack/{name}: its tags were not looked up, because it does not run this folder's version. "
+            "Run `git pull`, and see `skep source status`"
+            for name in sorted({*self._stacks, *self._last} - pulled)
         ]
 
     def _kept(self, name: str) -> str:
@@ -165,17 +220,23 @@ class _Comparison:
         return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"
 
 
+def _has_new_image(service: View) -> bool:
+    """Whether a service's plan has another image. A completed job that runs again is `created`."""
+    return service["change"] == "created" or any(field.get("fileKey") == "image" for field in service["fields"])
+
+
 def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
     """The stacks, as a request has them."""
     return [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
 
 
-def _options(adopt: bool, no_backup: bool) -> dict[str, bool]:
-    """The options of a request, with `noBackup` only if it is set.
+def _options(adopt: bool, no_backup: bool, pull: Pull) -> dict[str, bool]:
+    """The options of a request, with the rare ones only if they are set.
 
     The plan of an upgrade goes to an older server, which refuses fields that it does not know.
     """
-    return {"adopt": adopt, "noBackup": True} if no_backup else {"adopt": adopt}
+    rare = {"noBackup": no_backup, "resolve": pull is not Pull.NO}
+    return {"adopt": adopt} | {name: True for name, is_set in rare.items() if is_set}
 
 
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
@@ -192,32 +253,37 @@ def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any
 
 
 def plan_stacks(
-    client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False, no_backup: bool = False
+    client: Client | None,
+    stacks: Sequence[FolderStack],
+    *,
+    adopt: bool = False,
+    no_backup: bool = False,
+    pull: Pull = Pull.NO,
 ) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
     if client is None:
-        return _uncompared(stacks, adopt, "")
+        return _uncompared(stacks, adopt, pull, "")
     try:
-        found = _Comparison(client, stacks)
+        found = _Comparison(client, stacks, pull=pull)
         lines = [*found.swap_warnings(client)]
     except CommandError as error:
-        return _uncompared(stacks, adopt, str(error))
+        return _uncompared(stacks, adopt, pull, str(error))
     needs = found.needs
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
         needed = [found.due[other] for other in sorted(needs[name])]
-        changes = _changes(client, name, needed, _options(adopt, no_backup))
+        changes = _changes(client, name, needed, _options(adopt, no_backup, pull))
         lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
 
 
-def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> StacksPlan:
+def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: str) -> StacksPlan:
     """The plan when the server's stacks cannot be read. `cause` is empty if there is no server to ask."""
     by_name = {stack.spec.name: stack for stack in stacks}
     lines = []
-    for name in _in_order(needs_of([stack.spec for stack in stacks])):
+    for name in () if pull is Pull.ONLY else _in_order(needs_of([stack.spec for stack in stacks])):
         services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
         lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
         lines += _clashes(by_name[name], [stack.spec for stack in stacks])
@@ -225,6 +291,8 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> Stack
         lines += (f"{INDENT}Note: {plain(note)}" for note in paths)
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
+    if stacks and pull is not Pull.NO:
+        lines.append("Each service whose tag has moved gets the new image, and restarts.")
     if stacks and adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
     return StacksPlan(lines, bool(stacks), is_settled=False)
@@ -240,10 +308,24 @@ def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: 
     The request has the needed stacks too, because their networks may not exist yet.
     """
     try:
-        plans = _send(client, "/v1/plan", needed, **options, cachedImages=True)
+        plans = _send(client, "/v1/plan", needed, **options, cachedImages="resolve" not in options)
     except CommandError as error:
+        if _is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
+            return _changes(client, name, [*map(_without_compose_key, needed)], options)
         return _obstacles(error)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+
+
+def _is_refused_for(error: CommandError, field: str) -> bool:
+    refusal = error.__cause__
+    faults = refusal.body["faults"] if isinstance(refusal, ServerRefusalError) and refusal.faults else ()
+    return any(fault["path"].endswith(field) for fault in faults)
+
+
+def _without_compose_key(stack: FolderStack) -> FolderStack:
+    contents = stack.spec.contents
+    services = tuple(replace(one, options=replace(one.options, compose=False)) for one in contents.services)
+    return replace(stack, spec=replace(stack.spec, contents=replace(contents, services=services)))
 
 
 def _obstacles(error: CommandError) -> list[str]:
@@ -296,6 +378,7 @@ def deliver_stacks(
     require_lock: Callable[[], None] = lambda: None,
     is_rebuild: bool = False,
     rollback_on_failure: bool = False,
+    pull: Pull = Pull.NO,
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
@@ -305,20 +388,22 @@ def deliver_stacks(
     """
     if rollback_on_failure:
         stacks = [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
-    deploys = _Deploys(client, timeout_s, _options(adopt, no_backup), told)
-    found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped))
+    deploys = _Deploys(client, timeout_s, _options(adopt, no_backup, pull), told)
+    found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped, pull))
     first = set() if is_rebuild else awaited_first(found.specs)
     started: dict[str, Goal] = {}
     for wave in waves(found.needs):
         for request in wave:
             require_lock()
-            started |= deploys.start([found.due[name] for name in request], shows_effects=not is_rebuild)
+            due = [found.due[name] for name in request]
+            started |= deploys.start(due, found.pull_conditions(request), shows_effects=not is_rebuild)
         for name in sorted(first & started.keys()):
             deploys.finish(found.due[name], started.pop(name))
     for name, goal in started.items():
         deploys.finish(found.due[name], goal)
     with deploys.noting_failure("the stacks could not be listed: "):
-        after = deploys.with_retries(lambda: _Comparison(client, stacks, skipped)) if found.due else found
+        is_stale = bool(found.due) and pull is not Pull.ONLY
+        after = deploys.with_retries(lambda: _Comparison(client, stacks, skipped)) if is_stale else found
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise CommandError("\n".join(failures))
@@ -345,12 +430,14 @@ class _Deploys:
         except CommandError as error:
             self.failures.append(f"{heading}{error}")
 
-    def start(self, stacks: Sequence[FolderStack], *, shows_effects: bool) -> dict[str, Goal]:
+    def start(
+        self, stacks: Sequence[FolderStack], conditions: Mapping[str, Any], *, shows_effects: bool
+    ) -> dict[str, Goal]:
         """Send one request. Returns the goal of each stack, or nothing after a failure."""
         marks = {stack.spec.name: stack.mark for stack in stacks}
         changes = []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
-            body = {**self._options, "why": WHY, "marks": marks}
+            body = {**self._options, **conditions, "why": WHY, "marks": marks}
             changes = self.with_retries(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
             effects = _effects(change)

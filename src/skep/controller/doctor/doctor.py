@@ -21,6 +21,7 @@ from skep.planner.doctor.domain_checks import domain_findings
 from skep.planner.doctor.mounts import mount_finding
 from skep.planner.doctor.network_checks import network_findings
 from skep.planner.doctor.node_checks import Context, Home, node_findings
+from skep.planner.doctor.port_checks import port_findings
 from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.volumes.sites import SwarmData, sites
@@ -57,6 +58,7 @@ class Doctor:
             data, usage = await self._read(cluster)
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
             workloads = await self.workloads(cluster)
+            found += port_findings(data.services, workloads)
             checks = [
                 self._check_nodes(session, data, usage),
                 _check_networks(session, data, usage, workloads),

@@ -26,6 +26,7 @@ from skep.model.errors import (
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.views import ApplyOptions, Caller, DryRun, PlanView
 from skep.planner.source.progress import Blocked, Obstacle
+from skep.planner.stacks import compose_rules
 from skep.planner.stacks.delivery import held_back
 from skep.planner.volumes.real_mounts import UnsavedFiles, is_disposable
 from skep.specs.hidden_values import HiddenValues
@@ -39,6 +40,14 @@ OBSTACLES = (*_PASSING, InvalidError, RefusedError, RejectedError)
 
 class _MissingImagesError(InvalidError):
     """No registry provides some new images. They may still be pushed."""
+
+
+class HeldError(InvalidError):
+    """A valid deploy that a user must read first. `plans` are those of the request's stacks."""
+
+    def __init__(self, faults: Sequence[Fault], plans: Sequence[PlanView]) -> None:
+        super().__init__(tuple(faults))
+        self.plans = plans
 
 
 def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
@@ -60,6 +69,7 @@ class CheckedStack:
     mark: the keyed hash of its files in the commit.
     file: its request, with the options of the source.
     unsaved: the files in its anonymous volumes, each with the new spec of its service.
+    hold: the reason why only a user may deploy it, if there is one.
     """
 
     name: str
@@ -67,6 +77,7 @@ class CheckedStack:
     file: SourceFile
     notes: tuple[str, ...]
     unsaved: Sequence[tuple[UnsavedFiles, WorkloadSpec]]
+    hold: str = ""
 
 
 def _refuse_losses(stacks: Sequence[CheckedStack], plans: Sequence[PlanView]) -> None:
@@ -109,6 +120,8 @@ class StackChanges:
         checked = [await self._check(stack, specs) for stack in stacks]
         if any(stack.unsaved for stack in checked):
             _refuse_losses(checked, await self.plan(checked))
+        if holds := [Fault(stack.hold) for stack in checked if stack.hold]:
+            raise HeldError(holds, await self.plan(checked))
         return checked
 
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> CheckedStack:
@@ -120,9 +133,9 @@ class StackChanges:
         losses = await self._losses(survey, orphans) if orphans else []
         spec = replace(stack.spec, rollback_on_failure=True, prune=bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
-        return CheckedStack(
-            spec.name, stack.mark, SourceFile(stack.file, request_text(spec)), notes, await self._unsaved(survey)
-        )
+        file = SourceFile(stack.file, request_text(spec))
+        hold = compose_rules.hold_text(spec, stack.file) if survey.changes_rules() else ""
+        return CheckedStack(spec.name, stack.mark, file, notes, await self._unsaved(survey), hold)
 
     async def plan(self, stacks: Sequence[CheckedStack]) -> tuple[PlanView, ...]:
         options = ApplyOptions(marks={stack.name: stack.mark for stack in stacks}, cached_images=True)

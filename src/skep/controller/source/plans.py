@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
+from skep.controller.source.changes import OBSTACLES, HeldError, StackChanges, blocked_by
 from skep.controller.source.driver import SourceParts
 from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
@@ -83,7 +83,8 @@ async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> So
         return SourceStackPlan(name, SyncAction.DEPLOY, (await changes.plan(checked))[0], notes=checked[0].notes)
     except OBSTACLES as error:
         blocked = blocked_by(error, request)
-        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults, notes=_WAITS[blocked.obstacle])
+        plan = error.plans[0] if isinstance(error, HeldError) else None
+        return SourceStackPlan(name, SyncAction.FAIL, plan, blocked.faults, _WAITS[blocked.obstacle])
 
 
 def _clashes(plan: SourceStackPlan, stack: StackSpec, due: Sequence[StackSpec]) -> list[str]:

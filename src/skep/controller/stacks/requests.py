@@ -54,7 +54,7 @@ from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
-from skep.planner.stacks import compose_projects
+from skep.planner.stacks import compose_projects, compose_rules
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, stopped_by_set, unsaved_note
 from skep.planner.stacks.objects import data_of
@@ -487,6 +487,8 @@ def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
         list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINER_CLUSTERS else []
     )
     notes += compose_projects.notes(survey.new_workloads(), survey.containers)
+    if survey.rollback is None and survey.changes_rules():
+        notes.append(f"warning: {compose_rules.rules_text(survey.spec)}. Check each changed value")
     if survey.unreachable:
         waits = "the rollback is checked when it responds" if survey.rollback else "the deploy waits for it"
         notes.append(f"not compared with the cluster, and {waits}: {survey.unreachable}")

@@ -19,6 +19,7 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Deploy, ServiceImage
 from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.stacks.compose_rules import changes_rules
 from skep.planner.stacks.objects import Inventory, references
 from skep.planner.volumes.paths import PathChange, path_changes
 from skep.ports import Engine, ObjectDriver
@@ -86,10 +87,18 @@ class StackSurvey:
         found = self.stored.get(name)
         return found if found and found.owner and found.owner.stack == self.spec.name and not found.removed else None
 
+    def _deployed(self) -> list[WorkloadSpec]:
+        """The stack's workloads before the request."""
+        specs = (spec_of(one.spec) for name, one in self.stored.items() if self.own_workload(name) and not one.fault)
+        return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+
     def path_changes(self) -> list[PathChange]:
         """The changes of mounts for which a delivery is held."""
-        specs = (spec_of(one.spec) for name, one in self.stored.items() if self.own_workload(name) and not one.fault)
-        return path_changes([spec for spec in specs if isinstance(spec, WorkloadSpec)], self.workloads)
+        return path_changes(self._deployed(), self.workloads)
+
+    def changes_rules(self) -> bool:
+        """Whether the request adds `x-skep.compose` to services that the stack has, or removes it."""
+        return changes_rules(self.spec, self._deployed())
 
     def new_workloads(self) -> list[WorkloadSpec]:
         """The services that the request starts for the first time."""

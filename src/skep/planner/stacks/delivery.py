@@ -27,6 +27,8 @@ class Verdict(Enum):
     RESTORED = auto()
     """The store has gone back in time, so its mark may not be the last one."""
     DELIVERED = auto()
+    MOVED = auto()
+    """It is delivered, but `skep install --pull` has not found all of its tags unchanged."""
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()
@@ -34,7 +36,7 @@ class Verdict(Enum):
 
     @property
     def deploys(self) -> bool:
-        return self in (Verdict.CHANGED, Verdict.UNCONFIRMED, Verdict.INCOMPLETE, Verdict.RESTORED)
+        return self not in (Verdict.DELIVERED, Verdict.REPLACED, Verdict.ABANDONED)
 
 
 def judge(mark: str, last: DeliveryView | None, reasons: Collection[str]) -> Verdict:

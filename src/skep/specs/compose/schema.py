@@ -211,13 +211,8 @@ _IGNORED_KEYS = _all_ignored(
 
 
 def _pull_policy(node: Node, place: Place, context: Context) -> None:
-    is_folder = context.report.is_folder
-    way = (
-        "`skep install --pull` looks tags up again"
-        if is_folder
-        else "use --resolve-image to control when a tag is looked up"
-    )
-    context.report.warn(place, f"ignored: {way}")
+    flag = "`skep install --pull`" if context.report.is_folder else "--resolve-image"
+    context.report.warn(place, f"ignored: use {flag} to control when a tag is looked up")
 
 
 _IGNORED_KEYS |= {

@@ -1,0 +1,92 @@
+"""An install that changes the rules of a running stack, or rolls out moved tags."""
+
+import pytest
+
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
+from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
+
+__all__ = ["laptop"]
+
+pytestmark = pytest.mark.slow
+
+
+def test_the_plan_names_each_value_that_the_compose_key_changes(laptop: Laptop) -> None:
+    web = {"image": "web:1", "env_file": "app.env", "command": "serve && sleep", "ports": ["127.0.0.1:81:80"]}
+    laptop.write("shop", web=web)
+    (laptop.folder.stacks_path / "shop/app.env").write_text('QUOTED="hunter2"\nPLAIN=1\n')
+    laptop.install()
+    laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
+    plan = laptop.plan()
+    for part in ("environment.QUOTED changed", 'command removed: "&&"', "ports removed", "adding x-skep.compose"):
+        assert part in plan
+    assert "PLAIN" not in plan
+    assert "hunter2" not in plan
+    assert (laptop.install(), laptop.plan()) == (DEPLOYED, "")
+
+
+def publish(laptop: Laptop, digit: str) -> str:
+    digest = f"sha256:{digit * 64}"
+    laptop.project.sim.world.registry["web:1"] = digest
+    for node in laptop.project.swarm.nodes.values():
+        node.host.images["web:1"] = digest
+    return digest
+
+
+def digest(laptop: Laptop) -> str:
+    spec = laptop.project.swarm.services.named("shop_web").spec
+    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"]).partition("@")[2]
+
+
+def pull(laptop: Laptop, mode: Pull) -> list[str]:
+    laptop.steps = []
+    deliver_stacks(laptop, laptop.read(), timeout_s=300, pull=mode)
+    return laptop.steps
+
+
+@pytest.mark.parametrize("mode", [Pull.TOO, Pull.ONLY])
+def test_a_pull_rolls_out_a_moved_tag_and_is_no_change_by_hand(laptop: Laptop, mode: Pull) -> None:
+    old = publish(laptop, "a")
+    laptop.release(1)
+    assert plan_stacks(laptop, laptop.read(), pull=mode) == StacksPlan([], has_work=False)
+    new = publish(laptop, "b")
+    assert (laptop.install(), digest(laptop)) == ([], old)
+    plan = "\n".join(plan_stacks(laptop, laptop.read(), pull=mode).lines)
+    assert "deploy again, because of --pull" in plan
+    assert "restarts 1 replica" in plan
+    assert (pull(laptop, mode), digest(laptop)) == (DEPLOYED, new)
+    assert (laptop.plan(), pull(laptop, mode)) == ("", [])
+    laptop.roll_back()
+    assert digest(laptop) == old
+
+
+def test_a_pull_also_moves_the_unchanged_tags_of_a_changed_stack(laptop: Laptop) -> None:
+    publish(laptop, "a")
+    laptop.release(1)
+    new = publish(laptop, "b")
+    laptop.write("shop", web={"image": "web:1", "user": "1"})
+    assert (pull(laptop, Pull.TOO), digest(laptop)) == (DEPLOYED, new)
+
+
+def test_beside_a_source_a_pull_deploys_no_file_of_the_folder(laptop: Laptop) -> None:
+    old = publish(laptop, "a")
+    laptop.release(1)
+    publish(laptop, "b")
+    laptop.write("shop", web={"image": "web:1", "user": "1"})
+    with pytest.raises(CommandError, match="stack/shop: its tags were not looked up"):
+        pull(laptop, Pull.ONLY)
+    assert (laptop.steps, digest(laptop)) == ([], old)
+
+
+def test_doctor_reports_a_port_on_loopback_until_it_is_closed(laptop: Laptop) -> None:
+    def findings() -> list[str]:
+        checkup = laptop.run(laptop.project.core.doctor.examine("managers"))
+        return [finding.detail for finding in checkup.findings if finding.check == "ports"]
+
+    web = {"image": "web:1", "ports": ["127.0.0.1:5433:5432", "80:80"]}
+    laptop.write("shop", web=web)
+    assert laptop.install() == DEPLOYED
+    [detail] = findings()
+    assert detail.endswith("although the stack file names one: port 5433 of shop_web (127.0.0.1)")
+    laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
+    assert (laptop.install(), findings()) == (DEPLOYED, [])
