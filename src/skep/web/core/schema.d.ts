@@ -42,6 +42,34 @@ export interface BackupBody {
   during?: "stopped" | "running" | null;
 }
 
+export interface BuildBody {
+  image: string;
+  source?: string;
+  commit?: string;
+}
+
+export type BuildState = "ready" | "copying" | "failed" | "missing" | "kept";
+
+export interface BuildView {
+  image: string;
+  state: BuildState;
+  nodes: Array<string>;
+  lacking: Array<string>;
+  message: string;
+  source: string;
+  commit: string;
+}
+
+export interface BuildsBody {
+  builds: Array<BuildBody>;
+}
+
+export interface BuildsView {
+  cluster: string;
+  builds: Array<BuildView>;
+  unreachable: Array<string>;
+}
+
 export interface CancelBody {
   why?: string;
 }
@@ -340,7 +368,7 @@ export interface Gap {
   services: Array<string>;
 }
 
-export type GapKind = "repository" | "volume" | "bind-mount" | "stack" | "workload" | "secret" | "config" | "network" | "image";
+export type GapKind = "repository" | "volume" | "bind-mount" | "stack" | "workload" | "secret" | "config" | "network" | "image" | "source";
 
 export interface GenerationBody {
   key: string;
@@ -377,7 +405,7 @@ export interface Info {
   pid: number;
 }
 
-export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "no-registry" | "unknown" | "refused";
+export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "recent-build" | "no-registry" | "unknown" | "refused";
 
 export interface KeyView {
   key: string;
