@@ -7,15 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from skep.cli.install.source import converted_files
 from skep.cli.spec_files import read_specs
 from skep.cli.stack_files import StackFlags
 from skep.installation.folder import Folder
+from skep.installation.ignored import ignored_parts
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import InvalidError
 from skep.specs.compose.folder import FolderStack
 from tests.cli.shell import run_skep
+from tests.engines.git import commit, git
 from tests.installation.folders import make_folder
 from tests.specs.compose.reading import container, web
 
@@ -105,6 +108,9 @@ def test_the_mark_depends_on_the_key(secrets: Secrets, tmp_path: Path) -> None:
         (web("env_file: [{path: ../../secrets/damaged.age, required: false}]"), "is damaged"),
         (with_secret("../../secrets/skep-store-key.age"), "only for skep's servers"),
         (with_secret("copy"), "encrypted by age"),
+        (with_secret("crypted"), "encrypted by git-crypt"),
+        (with_secret("crypted", kind="configs"), "encrypted by git-crypt"),
+        (web("env_file: [{path: crypted, format: raw}]"), "encrypted by git-crypt"),
         (with_secret(KEY, f"label_file: {KEY}"), "encrypted by age"),
         (with_secret(ENV, f"env_file: {ENV}", kind="configs"), "encrypted by age"),
         (web("env_file: [{path: armored, format: raw}]"), "encrypted by age"),
@@ -117,6 +123,7 @@ def test_a_fault_names_its_line(secrets: Secrets, text: str, expected: str) -> N
     Path("stacks/shop/loop").symlink_to("loop")
     write("secrets/damaged.age", "A=text")
     write("stacks/shop/armored", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl=\n")
+    write("stacks/shop/crypted", "\0GITCRYPT\0nonce")
     shutil.copy("secrets/key.age", "stacks/shop/copy")
     write(FILE, text)
     [fault] = faults(secrets).splitlines()
@@ -153,6 +160,53 @@ def test_likely_mistakes_get_warnings(secrets: Secrets, line: bytes) -> None:
         f"{FILE}:5: services.web.environment[0]: has no value, because the stack's .env does not set it",
         f"stacks/shop/compose.override.yaml: is not merged into {FILE}",
     ]
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"), [("D=a{{.Task.Slot}}b", True), ('D=a{{"{{"}}b', False), ("http_proxy=", False)]
+)
+def test_a_template_in_a_secret_stays_and_gets_a_warning(secrets: Secrets, line: str, warns: bool) -> None:
+    secrets.put("env", line.encode(), replace=True)
+    stack = read(secrets).stack
+    assert container(stack)["Env"] == [line]
+    assert ["template" in warning.message for warning in stack.warnings] == ([True] if warns else [])
+
+
+@pytest.mark.parametrize(
+    ("file", "remedy"),
+    [("example.com/compose.yaml", "rename the folder to example-com"), ("shared/base.yaml", "move it out of stacks/")],
+)
+def test_a_folder_that_is_no_stack_gets_a_remedy(secrets: Secrets, file: str, remedy: str) -> None:
+    write(f"stacks/{file}", web())
+    assert faults(secrets).endswith(remedy)
+
+
+def test_ignored_parts_of_the_folder_are_named(secrets: Secrets) -> None:
+    def ignored() -> list[str]:
+        return [fault.file for fault in ignored_parts(secrets.folder, [read(secrets)])]
+
+    assert ignored() == []
+    write(".env", "WHO=ann")
+    write("stack/blog/compose.yaml", web())
+    secrets.put("old@env", b"A=1")
+    machines = Path("machines.yaml")
+    machines.write_text(machines.read_text().replace("User: admin", "User: admin\n      Hosts: {192.0.2.99: spare}"))
+    assert ignored() == ["stack", ".env", "secrets/old@env.age", "machines.yaml"]
+    Path("stacks/shop/.env").symlink_to("../../.env")
+    assert ".env" not in ignored()
+
+
+@pytest.mark.parametrize("has_attributes", [True, False])
+def test_git_keeps_line_ends_or_the_converted_config_is_named(secrets: Secrets, has_attributes: bool) -> None:
+    folder = secrets.folder.path
+    write(FILE, with_secret("app.ini", kind="configs"))
+    write("stacks/shop/app.ini", "a\nb\n")
+    if not has_attributes:
+        Path("stacks/.gitattributes").unlink()
+    commit(folder)
+    shutil.rmtree("stacks/shop")
+    git(folder, "-c", "core.autocrlf=true", "checkout", "--", "stacks")
+    assert converted_files(folder, [read(secrets)]) == ({} if has_attributes else {"shop": ["stacks/shop/app.ini"]})
 
 
 def test_ciphertext_is_deployed_on_request(secrets: Secrets) -> None:

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from skep.installation.env_encryption import encrypt_env
 from skep.installation.stack_files import read_stacks, setup_of
 from skep.model.commit import Commit, CommitRefusedError
 from skep.model.errors import Fault, UnavailableError
@@ -61,6 +62,17 @@ async def test_paths_become_the_same_objects_in_a_commit(checkout: Checkout, sou
     (checkout.path / "stacks/shop/link").symlink_to("run")
     [local] = read_stacks(checkout.secrets.folder, checkout.secrets)
     assert (await pushed(checkout, source)).stacks["shop"].mark == local.mark
+
+
+async def test_an_encrypted_env_gives_the_stack_of_the_plain_one(checkout: Checkout, source: GitSource) -> None:
+    checkout.write(FILE, web("env_file: .env", "environment: {URL: 'db://$DB_PASSWORD'}"))
+    checkout.write("stacks/shop/.env", 'DB_PASSWORD="hunter2" # prod\n')
+    before = (await pushed(checkout, source)).stacks["shop"]
+    encrypt_env(checkout.secrets, "shop", replace=False)
+    after = (await pushed(checkout, source)).stacks["shop"]
+    assert (after.spec, after.mark) == (before.spec, before.mark)
+    checkout.write("stacks/shop/.env", "DB_PASSWORD=other\n")
+    assert "exists too" in str((await pushed(checkout, source)).unreadable["shop"])
 
 
 async def test_each_unreadable_stack_has_its_own_fault(checkout: Checkout, source: GitSource) -> None:

@@ -61,6 +61,17 @@ def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost
     return tuple(sorted(hosts, key=lambda host: host.role is not Role.MANAGER))
 
 
+def unused_logins(file: SourceFile) -> Iterator[Fault]:
+    """A warning for each entry of `Hosts` whose address its group does not list."""
+    for parsed in parse.read([file], Kind.GROUP)[0]:
+        if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
+            logins = _properties(parsed.spec.instance, SshProperties, "", [])
+            for address in logins.hosts if logins else ():
+                if address not in parsed.spec.allocation.logical_ids:
+                    why = "is ignored: the group does not list this address. Add it to LogicalIDs, or remove this line"
+                    yield _located(Fault(why, f"Properties.Instance.Properties.Hosts.{address}"), parsed)
+
+
 def _hosts(group: GroupSpec, name: str, faults: list[Fault]) -> list[FolderHost]:
     """The hosts of one group of the installation `name`. Appends the group's faults to `faults`."""
     logins = _properties(group.instance, SshProperties, "Properties.Instance", faults)

@@ -25,8 +25,10 @@ from skep.system.server_socket import CONFIG_NAME
 WORKERS = "workers"
 
 _STORE_KEY_FILE = f"secrets/{STORE_KEY}{SUFFIX}"
-_ATTRIBUTES_FILE = "secrets/.gitattributes"
-_ATTRIBUTES = f"# git must not convert line ends in encrypted files.\n*{SUFFIX} binary\n"
+_ATTRIBUTES = {
+    "secrets/.gitattributes": f"# git must not convert line ends in encrypted files.\n*{SUFFIX} binary\n",
+    "stacks/.gitattributes": "# git must not convert line ends: containers get configs byte for byte.\n* -text\n",
+}
 
 _MACHINES = """\
 # The hosts, by the addresses that the Swarm uses. After a change, run `skep install`.
@@ -118,8 +120,7 @@ class Scaffold:
             MACHINES_FILE: _MACHINES + "---\n".join(_group(name, role, hosts) for name, role, hosts in groups if hosts),
             CONFIG_NAME: _SETTINGS.format(name=json.dumps(self.name) if "." in self.name else self.name),
         }
-        if not os.path.lexists(self.path / _ATTRIBUTES_FILE):
-            texts[_ATTRIBUTES_FILE] = _ATTRIBUTES
+        texts |= {name: text for name, text in _ATTRIBUTES.items() if not os.path.lexists(self.path / name)}
         if self.email:
             texts[PROXY_FILE] = proxy_stack(self.email)
         return texts

@@ -14,12 +14,13 @@ from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
-from skep.cli.install.source import Handover, ignore_warnings
+from skep.cli.install.source import Handover, converted_files, ignore_warnings, line_end_warning
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
-from skep.cli.output import flush, say
+from skep.cli.output import flush, plain, say
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
+from skep.installation.ignored import ignored_parts
 from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
@@ -80,6 +81,8 @@ def install(
         raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets)
+    converted = converted_files(folder.path, stacks)
+    _warn(folder, stacks, converted)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
@@ -92,7 +95,7 @@ def install(
         no_backup=no_backup,
         rollback_on_failure=rollback_on_failure,
         pull=pull,
-        handover=replace(_handover(secrets, settings, stacks, allowed), pulls=pull),
+        handover=replace(_handover(secrets, settings, stacks, allowed), pulls=pull, converted=converted),
         rebuilder=rebuilder,
     )
     builder = FolderBuilder(
@@ -116,6 +119,13 @@ def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:
     """Raise CommandError if one of these options is given without --restore."""
     if not allowed.restore and (given := [name for name, value in options.items() if value]):
         raise CommandError(f"{given[0]} needs --restore")
+
+
+def _warn(folder: Folder, stacks: Sequence[FolderStack], converted: Mapping[str, Sequence[str]]) -> None:
+    """Print the warnings about the folder as a whole."""
+    files = sorted({file for of_stack in converted.values() for file in of_stack})
+    for warning in (*ignored_parts(folder, stacks), *map(line_end_warning, files)):
+        say(f"Warning: {plain(str(warning))}")
 
 
 def _program(wheels: str | None) -> Program:

@@ -74,7 +74,7 @@ def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
     marker = folder.marker
     kept = env_encryption.encrypt_env(secrets, stack, replace=replace)
     plain = display_path(folder.stacks_path / stack / ENV_FILE)
-    say(f"Wrote {display_path(secrets.path(stack + ENV_SECRET))}, and removed {plain}.")
+    say(f"Wrote {display_path(secrets.path(stack + ENV_SECRET))}, and removed {plain}. Commit both changes together.")
     if kept:
         say(f"The previous file is {display_path(kept)}. The next install or push deploys the changed values.")
     else:

@@ -6,6 +6,7 @@ and sends it once the leader has read a branch that agrees with the folder.
 """
 
 import json
+import os
 import posixpath
 import subprocess
 import time
@@ -23,6 +24,7 @@ from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
 from skep.cli.source_tables import PATH, PLAN_S, short, state_text
 from skep.cli.tables import View
+from skep.model.errors import Fault
 from skep.model.folder import STACKS
 from skep.model.json import object_at
 from skep.model.paths import PATH_LABEL
@@ -76,6 +78,35 @@ def _mounted_files(stack: FolderStack) -> Iterator[str]:
             yield posixpath.normpath(f"{STACKS}/{stack.spec.name}/{path}")
 
 
+def converted_files(folder: Path, stacks: Sequence[FolderStack]) -> dict[str, list[str]]:
+    """The configs and secrets whose line ends differ between the checkout and git, by stack. Empty without git."""
+    try:
+        done = subprocess.run(
+            ["git", "ls-files", "-z", "--eol"], cwd=folder, capture_output=True, check=True, timeout=30
+        )
+    except (OSError, subprocess.SubprocessError):
+        return {}
+    rows = (row.partition("\t") for row in os.fsdecode(done.stdout).split("\0"))
+    converted = {file for ends, _, file in rows if ends.split()[:2] in (["i/lf", "w/crlf"], ["i/lf", "w/mixed"])}
+    found: dict[str, list[str]] = {}
+    for stack in stacks:
+        contents = {data.content for data in (*stack.spec.contents.configs, *stack.spec.contents.secrets)}
+        for file in sorted(converted & stack.stack.files):
+            if (folder / file).read_bytes() in contents:
+                found.setdefault(stack.spec.name, []).append(file)
+    return found
+
+
+def line_end_warning(file: str) -> Fault:
+    """The warning about one of the `converted_files`."""
+    attributes = f"{STACKS}/.gitattributes" if file.startswith(f"{STACKS}/") else ".gitattributes"
+    return Fault(
+        "has CRLF line ends here and LF in git, so an install and a push deploy different bytes. "
+        f"Commit the line `* -text` in {attributes}, and save the file with LF",
+        file=file,
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class SourcePlan:
     """The source's part of an install's plan.
@@ -96,6 +127,7 @@ class Handover:
 
     pulls: the install rolls out moved tags, whoever deploys the stacks.
     has_stacks: at the last look, the source had taken the stacks over.
+    converted: as from `converted_files`.
     """
 
     options: SourceOptions | None = None
@@ -104,6 +136,7 @@ class Handover:
     is_new: bool = False
     has_stacks: bool = False
     pulls: bool = False
+    converted: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     # --- The plan
 
@@ -132,11 +165,16 @@ class Handover:
             work = "only rolls out moved tags" if self.pulls else "deploys none"
             lines += [f"The source deploys the stacks, so this install {work}.", *self._change_warnings(view)]
             marks = {delivery["stack"]: delivery["mark"] for delivery in client.get("/v1/deliveries")}
-            others = (stack.spec.key for stack in stacks if marks.get(stack.spec.name) != stack.mark)
-            lines += (f"{key}: this folder's version is not deployed. Push it, or pull the branch" for key in others)
+            lines += (self._not_deployed(stack) for stack in stacks if marks.get(stack.spec.name) != stack.mark)
         if view["state"] != SourceState.SYNCED:
             lines.append(f"source {state_text(view)}")
         return SourcePlan([*lines, *self._warnings()], differs, view["state"] == SourceState.SYNCED)
+
+    def _not_deployed(self, stack: FolderStack) -> str:
+        advice = "Push it, or pull the branch"
+        if files := self.converted.get(stack.spec.name):
+            advice = f"git has other line ends in {plain(', '.join(files))}"
+        return f"{stack.spec.key}: this folder's version is not deployed. {advice}"
 
     def _start_line(self, options: SourceOptions) -> str:
         branch = f"the branch {options.branch} of {options.url}"

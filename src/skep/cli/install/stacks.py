@@ -339,6 +339,8 @@ def _obstacles(error: CommandError) -> list[str]:
         paths = [fault["path"] for fault in refusal.body["faults"]]
         if any(path.endswith(".Options.Domains") for path in paths):  # this program has read the field, so it is valid
             return [f"{INDENT}Its changes cannot be shown until the servers are upgraded, and know x-skep.domain."]
+        if any(path.endswith(".Options.Hidden") for path in paths):
+            return [f"{INDENT}Its changes cannot be shown until the servers are upgraded, and hide encrypted values."]
         faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
     if faults:
         return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in faults)]

@@ -28,6 +28,9 @@ _ESCAPE = re.compile(r'\\([nrt"\\$])')
 _COMPOSE_ESCAPE = re.compile(r'\\([abfnrtv"\\$]|0[0-3][0-7]{2})')
 _ESCAPED = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)) | {"$": "$$"}
 _SECRET_NAME = re.compile(r"[\w.\-\[\]]+")
+_LOWER_CASE_NAME = re.compile(r"[a-z][a-z0-9]*+(?:[_.][a-z0-9]++)++")
+"""A name such as `http_proxy`. A single word in lower case may be a password."""
+_TEMPLATE = re.compile(r'\{\{(?!"\{\{"\}\})(?!"\}\})')
 _QUOTED = re.compile(r"""(["']).*\1""")
 
 
@@ -98,19 +101,30 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
     Plans show names. So a bare password, or base64 with its padding, must not pass for one.
     """
     for name, value, place in parse_literal(text.replace("\r", "\n"), file, report, is_secret=True):
-        is_padding = set(value) == {"="} if value else not name.isupper()
+        is_padding = set(value) == {"="} if value else not (name.isupper() or _LOWER_CASE_NAME.fullmatch(name))
         if value is None or is_padding or not _SECRET_NAME.fullmatch(name):
             report.error(place, "expected NAME=VALUE in each line of a secret that is an env_file")
             continue
         if not is_raw and (_QUOTED.fullmatch(value) or _COMMENT.search(value) or value != value.strip()):
             report.warn(place, "quotes, comments and spaces are part of the value; remove them, or add `format: raw`")
+        _warn_about_template(value, place, report)
         yield name, value, place
+
+
+def _warn_about_template(value: str, place: Place, report: Report) -> None:
+    """Warn that Swarm expands a variable. Escaping it here would change a password that a database already has."""
+    if _TEMPLATE.search(value):
+        why = "a container does not get this value as it is: Swarm reads {{ in a variable as the start of a template"
+        report.warn(place, why + '. Write {{"{{"}} for the braces themselves')
 
 
 def note_values(entries: Iterable[Entry], file: str, report: Report) -> None:
     """Keep the values of these entries out of later messages, if their file is an encrypted `.env`."""
     if file in report.encrypted.files:
-        report.encrypted.values.update((name, value) for name, value, _ in entries if value)
+        for name, value, place in entries:
+            if value:
+                report.encrypted.values.add((name, value))
+                _warn_about_template(value, place, report)
 
 
 def warn_about_passwords(entries: Iterable[Entry], file: str, report: Report) -> None:

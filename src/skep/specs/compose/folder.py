@@ -145,7 +145,9 @@ def _stack_file(name: str, entries: Collection[str]) -> str:
     if fault := name_fault(name):
         message = f"the stack's name {fault}"
     elif not found:
-        message = f"has no {FILE_NAMES[0]}"
+        message = f"has no {FILE_NAMES[0]}; if it only holds files that stacks include, move it out of {STACKS}/"
+    elif "." in name:
+        message = f"a Swarm allows no dot in the names of services; rename the folder to {name.replace('.', '-')}"
     elif len(found) > 1:
         message = f"has several stack files; keep one of {', '.join(found)}"
     else:

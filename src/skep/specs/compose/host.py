@@ -17,7 +17,13 @@ FILE_BYTES_MAX = 1024 * 1024
 TOO_LARGE = "it is larger than 1 MiB"
 
 _AGE = re.compile(rb"(?:\xef\xbb\xbf)?\s*+(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)")
-_PASSED_ON = "is encrypted by age, and is deployed as it is; if that is intended, add `x-skep: {encrypted: true}`"
+_GIT_CRYPT = b"\0GITCRYPT\0"
+_PASSED_ON = "is encrypted by {}, and is deployed as it is; if that is intended, add `x-skep: {{encrypted: true}}`"
+_GIT_CRYPTED = (
+    "it is encrypted by git-crypt, which skep cannot decrypt. Store its plain content with `skep secret set NAME`, or "
+    "a .env with `skep secret encrypt-env STACK`. To pass ciphertext on, give a secret or config "
+    "`x-skep: {encrypted: true}`"
+)
 _ENCRYPTED = (
     "it is encrypted by age. skep decrypts only secrets/NAME.age of the installation that it runs in, for a secret or "
     "an env_file. To pass ciphertext on, give a secret or config `x-skep: {encrypted: true}`"
@@ -84,6 +90,10 @@ class Files:
         """The name of a file in messages. An encrypted `.env` goes by the name of its secret."""
         return self._relative(self._host.env_secret(path) or path)
 
+    def names(self) -> frozenset[str]:
+        """The names of the files that were read."""
+        return frozenset(self.name(path) for path, _ in self._contents)
+
     def is_encrypted_env(self, path: str) -> bool:
         """Whether a secret stands in for this `.env`. Its content is then read exactly as the plain file's would be."""
         return self._host.env_secret(path) is not None
@@ -120,11 +130,12 @@ class Files:
         if len(content) > FILE_BYTES_MAX:
             self._report.error(place, f"{failed}: {TOO_LARGE}")
             return None
-        if _AGE.match(content) and not encrypted:
+        is_git_crypt = content.startswith(_GIT_CRYPT)
+        if (is_git_crypt or _AGE.match(content)) and not encrypted:
             if is_text or self._host.is_folder or self._host.in_installation():
-                self._report.error(place, f"{failed}: {_ENCRYPTED}")
+                self._report.error(place, f"{failed}: {_GIT_CRYPTED if is_git_crypt else _ENCRYPTED}")
                 return None
-            self._report.warn(place, _PASSED_ON)
+            self._report.warn(place, _PASSED_ON.format("git-crypt" if is_git_crypt else "age"))
         return content
 
     def _read(self, path: str, decrypt: bool) -> bytes:

@@ -38,7 +38,10 @@ class ServiceChange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The result of reading stack files. `swarm_only`, `occasional` and `encrypted` are as in `Report`."""
+    """The result of reading stack files. `swarm_only`, `occasional` and `encrypted` are as in `Report`.
+
+    files: the names of all files that it was read from.
+    """
 
     name: str
     contents: StackContents
@@ -48,6 +51,7 @@ class Stack:
     occasional: Mapping[Fault, str] = field(default_factory=dict)
     builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
+    files: frozenset[str] = frozenset()
 
     def is_general(self, warning: Fault) -> bool:
         """Whether a warning applies to every deploy on every cluster."""
@@ -163,6 +167,7 @@ def read_stack(
         frozenset(report.swarm_only),
         report.occasional,
         report.encrypted,
+        sources.names(),
         builds=tuple(built),
     )
 

@@ -1,0 +1,29 @@
+"""Finds the parts of an installation's folder that look as if they had an effect, and have none."""
+
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from skep.installation.folder import Folder
+from skep.installation.machines import unused_logins
+from skep.installation.secrets import secret_names
+from skep.model.errors import Fault
+from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
+from skep.specs.compose.folder import FolderStack
+
+
+def ignored_parts(folder: Folder, stacks: Sequence[FolderStack]) -> Iterator[Fault]:
+    """A warning for each such part. None is an error, since the folder installs without it."""
+    for path in sorted(folder.path.iterdir()):
+        if path.name != STACKS and path.name.lower() in (STACKS, "stack") and path.is_dir():
+            yield Fault(f"is ignored, so its stacks are not deployed: rename it to {STACKS}", file=path.name)
+    read = {file for stack in stacks for file in stack.stack.files}
+    targets = {Path(os.path.realpath(folder.path / file)) for file in read}
+    for file in (ENV_FILE, f"{STACKS}/{ENV_FILE}"):
+        if (folder.path / file).is_file() and (folder.path / file).resolve() not in targets:
+            yield Fault(f"is ignored: a stack takes its variables from {STACKS}/NAME/{ENV_FILE}", file=file)
+    for name in secret_names(folder):
+        if name.endswith(ENV_SECRET) and (file := f"{SECRETS}/{name}{SUFFIX}") not in read:
+            why = f"is ignored: there is no stack {name.removesuffix(ENV_SECRET)}. Rename it along with its stack"
+            yield Fault(f"{why}, or run `skep secret rm {name}`", file=file)
+    yield from unused_logins(folder.machines())
