@@ -56,8 +56,18 @@ def set_secret(value: bytes, *arguments: str) -> Result:
 def test_only_a_single_line_loses_its_line_end(
     secrets: Secrets, capsysbinary: pytest.CaptureFixture[bytes], given: bytes, flags: tuple[str, ...], stored: bytes
 ) -> None:
-    assert set_secret(given, "db", *flags) == Result(0, "Wrote secrets/db.age.\n", "")
+    result = set_secret(given, "db", *flags)
+    assert (result.code, result.out) == (0, "Wrote secrets/db.age.\n")
     assert (exit_code(["secret", "get", "db"]), capsysbinary.readouterr().out) == (0, stored)
+
+
+@pytest.mark.parametrize(
+    ("given", "warning"),
+    [(b"sesame\n\n", "white space"), (b"sesame \n", "white space"), (b"\xef\xbb\xbfa\nb\n", "byte order mark")],
+)
+def test_an_invisible_part_is_stored_with_a_warning(secrets: Secrets, given: bytes, warning: str) -> None:
+    assert warning in set_secret(given, "db").err
+    assert set_secret(given, "raw", "--raw").err == set_secret(b"a\nb\n", "lines").err == ""
 
 
 @pytest.mark.parametrize(

@@ -46,9 +46,7 @@ def _plain_content(secrets: Secrets, stack: str) -> bytes:
     if path.is_symlink():
         raise RefusedError(f"{display_path(path)} is a link, whose target would stay plain: replace it by a copy")
     if not path.exists() and f"{stack}{ENV_SECRET}" in secrets.names():
-        raise RefusedError(
-            f"{display_path(path)} is encrypted already: `skep secret get {stack}{ENV_SECRET}` prints it"
-        )
+        raise RefusedError(f"{display_path(path)} is encrypted already: see `skep secret get {stack}{ENV_SECRET}`")
     try:
         content = path.read_bytes()
     except OSError as error:

@@ -53,6 +53,18 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
         f"Wrote {display_path(secrets.path(name))}.", *([f"The previous file is {display_path(kept)}."] if kept else [])
     )
     _announce_format(secrets.folder, marker.format)
+    if not (raw or name == STORE_KEY or name.endswith(ENV_SECRET)) and (extra_part := _invisible_part(value)):
+        advice = "If it does not belong there, set the secret again with --replace"
+        sys.stderr.write(f"skep: warning: the value includes {extra_part}. {advice}\n")
+
+
+def _invisible_part(value: bytes) -> str:
+    """Describe a part of a text that an editor has probably added, and that was stored. Empty if there is none."""
+    if value.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "a byte order mark"
+    line = value.strip()
+    is_padded = line != value and line.decode(errors="surrogateescape").isprintable()
+    return "white space or empty lines around its only line" if is_padded else ""
 
 
 def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
