@@ -198,5 +198,5 @@ def test_histories_and_viewers_see_no_value(secrets: Secrets, line: str, value: 
 def test_a_password_in_a_public_field_gets_a_warning(secrets: Secrets) -> None:
     write(FILE, web("hostname: $DB_PASSWORD", "user: $WHO", "labels: {a: $DB_PASSWORD}"))
     store(secrets, f"DB_PASSWORD={PASSWORD}\nWHO=anna")
-    expected = "services.web.hostname: DB_PASSWORD is encrypted, but plans and viewers see its value in this field"
+    expected = "services.web.hostname: DB_PASSWORD is encrypted, but skep cannot hide its value in this field"
     assert messages(secrets) == f"{FILE}:4: {expected}"

@@ -13,6 +13,7 @@ from skep.model.views import ApplyOptions, Caller, PlanView, StackPlanView
 from skep.planner.render.service_spec import Names
 from skep.planner.render.stack_service import with_ids
 from skep.planner.stacks.objects import data_of
+from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.fakes.swarm import SimSwarm
@@ -39,6 +40,7 @@ class Project:
             "secrets": {"key": {"file": "key"}},
         }
         self.contents = {"site": b"first", "key": SECRET}
+        self.encrypted = EncryptedValues()
 
     @property
     def core(self) -> ControlPlane:
@@ -60,7 +62,10 @@ class Project:
 
     def spec(self, **options: Any) -> StackSpec:
         files = {**self.contents, ".env": b"", "stack.yml": json.dumps(self.file).encode()}
-        stack = read_stack(["stack.yml"], self.name, Host(lambda path: files[path.removeprefix("/p/")], {}, "/p"))
+        host = Host(lambda path: files[path.removeprefix("/p/")], {}, "/p")
+        stack = read_stack(["stack.yml"], self.name, host)
+        services = tuple(map(self.encrypted.marked, stack.contents.services))
+        stack = replace(stack, contents=replace(stack.contents, services=services))
         return StackSpec(self.name, stack.contents, **options)
 
     def names(self, kind: ObjectKind) -> set[str]:

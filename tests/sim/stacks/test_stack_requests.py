@@ -330,3 +330,19 @@ async def test_a_change_of_services_reports_all_faults_and_keeps_a_registry_port
     assert [fault.path for fault in refused.value.faults] == ["services.wbe", "services.web.tag", "services.db.count"]
     assert with_tag(f"host:5000/team/web:1@sha256:{'a' * 64}", "2") == "host:5000/team/web:2"
     assert with_tag("host:5000/web", "2") == "host:5000/web:2"
+
+
+@simulated
+async def test_encrypting_a_value_restarts_nothing_and_hides_it_from_plans(p: Project) -> None:
+    p.web |= {"command": "serve -x Tr0ub4dor", "labels": {"a": "Tr0ub4dor"}}
+    p.file["services"]["migrate"] = {"image": "web:1", "command": "up Tr0ub4dor", "deploy": {"mode": "replicated-job"}}
+    await p.deploy()
+    tasks = {task.id for task in p.swarm.services.tasks()}
+    p.encrypted.values.add(("V", "Tr0ub4dor"))
+    assert changes(await p.deploy()) == {}
+    assert {task.id for task in p.swarm.services.tasks()} == tasks
+    p.encrypted.values.clear()
+    p.web |= {"command": "serve", "labels": {}}
+    del p.file["services"]["migrate"]
+    plan = await p.send()
+    assert changes(plan)["shop_web"] == "configured" and "Tr0ub4dor" not in repr(plan)

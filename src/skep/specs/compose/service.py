@@ -128,11 +128,7 @@ def _image(service: Section, report: Report) -> str:
     """The image with a tag, and without the default registry."""
     if "image" not in service:
         if service.places.keys().isdisjoint({"image", "extends"}):
-            hint = (
-                "; only an installation builds, so build and push one first"
-                if "build" in service.places
-                else ""
-            )
+            hint = "; only an installation builds, so build and push one first" if "build" in service.places else ""
             report.error(service.place, f"needs an image{hint}")
         return ""
     place = service.at("image")

@@ -48,7 +48,7 @@ class Variables:
         if name == PROJECT_NAME and (value is None or self.project not in (None, value)):
             self.report.unlike_compose(place, f"{PROJECT_NAME} is not the stack's name")
         if value and self.report.encrypted.is_exposed(name, value, place.path):
-            self.report.warn(place, f"{name} is encrypted, but plans and viewers see its value in this field")
+            self.report.warn(place, f"{name} is encrypted, but skep cannot hide its value in this field")
         if name in self.implicit:
             self.implicit_used.setdefault(name, place)
         return value
