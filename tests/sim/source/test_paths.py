@@ -1,0 +1,72 @@
+"""Deliveries in which a `./path` changes its volume or its kind."""
+
+from typing import Any
+
+import pytest
+
+from skep.model.errors import InvalidError
+from skep.model.installed import RepositoryAccess
+from skep.model.spec import StackSpec
+from tests.fakes.restic import REPOSITORY
+from tests.sim.source.followed import Followed, scenario
+from tests.sim.stack_files import request
+from tests.specs.compose.path_stacks import shop
+
+pytestmark = pytest.mark.slow
+
+BY_HAND = "`skep stack deploy -c stacks/shop shop --resolve-image changed --wait`"
+
+
+async def notes(site: Followed, spec: StackSpec) -> list[str]:
+    [plan] = await site.core.dry_runs.plan(request(spec))
+    assert plan.stack
+    return list(plan.stack.notes)
+
+
+@scenario
+async def test_a_respelled_path_is_held_until_it_names_its_volume(site: Followed) -> None:
+    assert "./data becomes volume shop_path.data" in await notes(site, shop("./data:/data"))
+    assert await site.push(shop("./data:/data")) == "synced"
+    assert await notes(site, shop("./data:/data", image="web:2")) == []
+    tasks = site.tasks()
+
+    [warning] = (note for note in await notes(site, shop("./db:/data")) if note.startswith("warning"))
+    assert "An install or a push of this is held" in warning
+    with pytest.raises(InvalidError, match="the deploy is held"):
+        await site.install(shop("./db:/data"))
+    assert await site.push(shop("./db:/data")) == "failed"
+    assert "`path.db: {name: shop_path.data}`" in await site.detail()
+    assert ((await site.actions())["shop"], site.tasks()) == ("fail", tasks)
+
+    assert await site.push(shop("./db:/data", volumes={"path.db": {"name": "shop_path.data"}})) == "synced"
+    assert {*await site.core.pins.stored("managers")} == {"shop_path.data"}
+
+
+@scenario
+async def test_a_file_that_the_commit_lacks_is_held_until_a_deploy_by_hand(site: Followed) -> None:
+    assert await site.push(shop("./settings:/etc/settings")) == "synced"
+    lacking = shop("./settings:/etc/settings", has_file=False)
+    assert await site.push(lacking) == "failed"
+    assert "check that git does not ignore it" in await site.detail() and BY_HAND in await site.detail()
+    await site.by_hand(lacking)
+    assert await site.sync() == "synced"
+    assert await site.push(shop("./settings:/etc/settings")) == "failed"
+
+
+@scenario
+async def test_a_backed_up_path_has_the_same_way_past(site: Followed) -> None:
+    site.sim.repositories[REPOSITORY.name] = REPOSITORY
+    site.world.restic.add_secret(site.swarm)
+    await site.configure()
+    access = RepositoryAccess(REPOSITORY.url, REPOSITORY.env, REPOSITORY.network, REPOSITORY.secrets)
+    await site.core.restic_jobs.repositories.access.put(REPOSITORY.name, access)
+    policy: Any = {"x-skep": {"backup": {"to": REPOSITORY.name}}}
+    assert await site.push(shop("./data:/data", **policy)) == "synced"
+    assert {*await site.core.pins.set_policies("managers")} == {"shop_path.data"}
+
+    respelled = shop("./db:/data", **policy)
+    assert await site.push(respelled) == "failed"
+    assert "VolumeReplaced" in await site.attention()
+    assert BY_HAND in await site.detail() and "volume pin" not in await site.detail()
+    await site.by_hand(respelled)
+    assert await site.sync() == "synced"
