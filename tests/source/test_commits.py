@@ -100,7 +100,8 @@ async def test_each_unreadable_stack_has_its_own_fault(checkout: Checkout, sourc
         with_secret(str(outside)): "outside the installation's folder",
         with_secret("../../secrets/mail.age"): "skep secret set mail",
         with_secret("../shop"): "Is a directory",
-        web("volumes: ['./site:/site']"): "use `configs`",
+        web("volumes: ['./site:/site:ro']"): "is only mounted read-only",
+        web("volumes: ['../../vendor:/site']"): "vendor is a submodule",
         web("user: $PATH"): "variable PATH is not set",
     }
     expected = {"far": "outside", "lost": "No such file", "module": "submodule", "moved": "needs a folder"}

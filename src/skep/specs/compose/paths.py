@@ -232,7 +232,7 @@ class _Replacer:
 def _has_several_tasks(service: Section) -> bool:
     deploy = service.section("deploy")
     counts = (deploy.get("replicas", 1), service.get("scale", 1), service.section(EXTENSION).get("replicas_per_run", 1))
-    return deploy.get("mode", "").startswith("global") or max(counts) > 1
+    return deploy.get("mode") in ("global", "global-job") or any(count > 1 for count in counts)
 
 
 def _keeps_local_data(volume: Section) -> bool:
