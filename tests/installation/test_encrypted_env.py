@@ -90,7 +90,7 @@ def test_an_interrupted_encryption_can_be_repeated(secrets: Secrets) -> None:
 @pytest.mark.parametrize(
     ("other", "expected"),
     [
-        (web("user: ${DB_PASSWORD:-nobody}"), "stacks/blog/compose.yaml: would deploy other values"),
+        (web("user: ${DB_PASSWORD:-nobody}"), "stacks/blog/compose.yaml: would change"),
         (web() + "configs: {env: {file: ../shop/.env}}", "serves only as variables"),
     ],
 )
@@ -101,6 +101,13 @@ def test_the_plain_file_stays_if_any_stack_would_change(secrets: Secrets, other:
     with pytest.raises(SkepError, match=f"(?s){expected}.*nothing was encrypted"):
         encrypt_env(secrets, "shop", replace=False)
     assert contents(Path()) == before
+
+
+def test_a_mounted_env_becomes_a_secret_only_on_request(secrets: Secrets) -> None:
+    write(FILE, web("volumes: ['./.env:/app/.env']"))
+    assert "skep secret set shop@env <" in run_skep("secret", "encrypt-env", "shop").err
+    store(secrets, "A=1")
+    assert [secret.content for secret in read(secrets).spec.contents.secrets] == [b"A=1"]
 
 
 def test_a_line_of_a_value_never_becomes_a_name(secrets: Secrets) -> None:

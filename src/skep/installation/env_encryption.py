@@ -69,7 +69,11 @@ def _prove(secrets: Secrets, stack: str, content: bytes) -> None:
     found = [fault for name in faults if name not in broken for fault in faults[name]]
     found += _changes(before, after)
     if found:
-        why = f"nothing was encrypted, because these stacks need {STACKS}/{stack}/{ENV_FILE} as a plain file"
+        plain = display_path(secrets.folder.stacks_path / stack / ENV_FILE)
+        why = (
+            f"nothing was encrypted, because these stacks use {plain} as a file or through a link. To accept a change, "
+            f"run `skep secret set {stack}{ENV_SECRET} < {plain}`, delete the file, and read the plan"
+        )
         raise InvalidError([*found, Fault(why)])
 
 
@@ -77,7 +81,7 @@ def _changes(before: list[FolderStack], after: list[FolderStack]) -> Iterator[Fa
     requests = {read.file: _request(read) for read in before}
     for read in after:
         if read.file in requests and requests[read.file] != _request(read):
-            yield Fault("would deploy other values", file=read.file)
+            yield Fault("would change", file=read.file)
 
 
 def _request(read: FolderStack) -> str:

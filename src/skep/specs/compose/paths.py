@@ -101,7 +101,7 @@ class _Replacer:
         """Give the service the object that its path stands for."""
         if not use.target.startswith("/"):
             self._fail(use, "needs an absolute path in the container as its target")
-        elif use.source.endswith(SUFFIX):
+        elif use.source.endswith(SUFFIX) or self._files.is_encrypted_env(use.source):
             self._add_file("secrets", use)
             return
         else:
