@@ -335,7 +335,7 @@ async def test_a_change_of_services_reports_all_faults_and_keeps_a_registry_port
 @simulated
 async def test_encrypting_a_value_restarts_nothing_and_hides_it_from_plans(p: Project) -> None:
     p.web |= {"command": "serve -x Tr0ub4dor", "labels": {"a": "Tr0ub4dor"}}
-    p.file["services"]["migrate"] = {"image": "web:1", "command": "up Tr0ub4dor", "deploy": {"mode": "replicated-job"}}
+    p.file["services"]["migrate"] = {"image": "web:1", "command": "up Tr0ub4dor", "restart": "no"}
     await p.deploy()
     tasks = {task.id for task in p.swarm.services.tasks()}
     p.encrypted.values.add(("V", "Tr0ub4dor"))
