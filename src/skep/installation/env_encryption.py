@@ -78,9 +78,9 @@ def _prove(secrets: Secrets, stack: str, content: bytes) -> None:
 
 
 def _changes(before: list[FolderStack], after: list[FolderStack]) -> Iterator[Fault]:
-    requests = {read.file: _request(read) for read in before}
+    results = {read.file: (_request(read), read.stack.builds) for read in before}
     for read in after:
-        if read.file in requests and requests[read.file] != _request(read):
+        if read.file in results and results[read.file] != (_request(read), read.stack.builds):
             yield Fault("would change", file=read.file)
 
 

@@ -51,7 +51,7 @@ class Stack:
     occasional: Mapping[Fault, str] = field(default_factory=dict)
     builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
-    files: frozenset[str] = frozenset()
+    files: frozenset[str] = field(default=frozenset(), compare=False)
 
     def is_general(self, warning: Fault) -> bool:
         """Whether a warning applies to every deploy on every cluster."""
