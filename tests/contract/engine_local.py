@@ -9,11 +9,14 @@ from typing import Any
 
 import pytest
 
+from skep.controller.builds.copies import copy_build
 from skep.docker.node_image import EXAMPLE_IMAGE
+from skep.model.builds import BUILD_PREFIX
 from skep.model.cleaning import HeldImage
 from skep.model.engine import DataVolume
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.lookups import LookupFailure, RegistryError
+from skep.planner.disks.images import decide
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 
 # --- volumes, networks, images ----------------------------------------------------------------------------
@@ -92,6 +95,36 @@ async def images_travel_from_engine_to_engine(bed: Bed) -> None:
     assert image not in await bed.worker.image_ids()
     await bed.worker.load_images(bed.manager.save_images([image]))
     assert (await bed.worker.image_ids())[image] == id
+
+
+async def a_build_is_copied_with_its_layers_and_never_looked_up(bed: Bed) -> None:
+    build = f"{BUILD_PREFIX}shop/{name()}:1"
+    await bed.manager.import_image(build, parts(empty_tar()), ["LABEL build=1"])
+    await copy_build(build, bed.manager, bed.worker)
+    original, copy = await bed.manager.image(build), await bed.worker.image(build)
+    assert original is not None
+    assert copy is not None
+    assert copy.layers == original.layers != ()
+    assert build in await bed.worker.image_ids()
+    assert await bed.worker.pin_image(build) is None
+    [held] = [image for image in await bed.worker.images() if build in image.tags]
+    assert decide(held, [], {}) is None
+    await bed.worker.remove_image(held)
+    assert build not in await bed.worker.image_ids()
+
+
+async def a_load_whose_source_breaks_off_leaves_no_image(bed: Bed) -> None:
+    build = f"{BUILD_PREFIX}shop/{name()}:1"
+    await bed.manager.import_image(build, parts(empty_tar()), ["LABEL build=2"])
+    whole = b"".join([part async for part in bed.manager.save_images([build])])
+
+    async def broken() -> AsyncIterator[bytes]:
+        yield whole[: len(whole) // 4]
+        raise UnavailableError("the source has died")
+
+    with pytest.raises(UnavailableError):
+        await bed.worker.load_images(broken())
+    assert build not in await bed.worker.image_ids()
 
 
 async def an_image_is_removed_whole_or_not_at_all(bed: Bed) -> None:
@@ -187,6 +220,8 @@ CHECKS: list[Check] = [
     a_data_volume_is_immutable_and_stays_while_in_use,
     a_new_container_joins_a_further_network,
     images_travel_from_engine_to_engine,
+    a_build_is_copied_with_its_layers_and_never_looked_up,
+    a_load_whose_source_breaks_off_leaves_no_image,
     an_image_is_removed_whole_or_not_at_all,
     what_no_registry_gives_is_not_pulled,
     what_no_registry_gives_is_not_fetched,

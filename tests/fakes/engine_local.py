@@ -258,9 +258,8 @@ class LocalCalls(Calls):
         digest = self._net.registry.get(name)
         if not holds(host.images, image) or (asked and asked != digest):
             return None
-        return Image(
-            _image_id(host, image), (f"{name}@{digest}",) if digest else (), (), host.image_volumes.get(name, ())
-        )
+        id = _image_id(host, image)
+        return Image(id, (f"{name}@{digest}",) if digest else (), (), host.image_volumes.get(name, ()), (id,))
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())

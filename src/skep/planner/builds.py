@@ -42,13 +42,21 @@ _WAY_TO_BUILD = "Build it in the installation's folder with `skep install`, or w
 class Holding:
     """The builds of a node that is up, as read at the monotonic time `read_s`.
 
-    With an `error`, the node has not answered, and `builds` are from its last answer.
+    With an `error`, the node has not answered since `silent_since_s`, and `builds` are from its last answer.
     """
 
     node: Node
     builds: frozenset[str] = frozenset()
     error: str = ""
     read_s: float = 0.0
+    silent_since_s: float = 0.0
+
+    @property
+    def may_answer_soon(self) -> bool:
+        return bool(self.error) and self.read_s - self.silent_since_s < FAILING_S
+
+    def after_silence(self, error: str, now_s: float) -> "Holding":
+        return replace(self, error=error, read_s=now_s, silent_since_s=self.silent_since_s if self.error else now_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,13 +150,12 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
     holders = tuple(holding.node.name for holding in spread.holders(build))
     lacking = tuple(holding.node.name for holding in spread.lacking(build))
     view = BuildView(build, BuildState.READY, holders, lacking)
+    if not holders and (silent := [holding.node.name for holding in spread.holdings if holding.may_answer_soon]):
+        return replace(view, state=BuildState.COPYING, message=f"looking for {readable(build)} on {', '.join(silent)}")
     if not holders:
-        message = f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
-        return replace(view, state=BuildState.MISSING, message=message)
-    if not lacking:
-        return view
-    if not is_wanted:
-        return replace(view, state=BuildState.KEPT)
+        return replace(view, state=BuildState.MISSING, message=refusal(spread, build))
+    if not (lacking and is_wanted):
+        return replace(view, state=BuildState.KEPT if lacking else BuildState.READY)
     failed = [(node, failure) for node, failure in _lasting_failures(spread, build) if not failure.is_hurried]
     copying = [name for name in lacking if name not in {node.name for node, _ in failed}]
     if copying:
@@ -160,26 +167,44 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
     return replace(view, state=BuildState.FAILED, message=". ".join(causes))
 
 
-def plan_note(view: BuildView) -> str:
+def refusal(spread: Spread, build: str) -> str:
+    """The reason to refuse a spec that names the build, or "" if a node has it."""
+    return "" if spread.holders(build) else f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
+
+
+def plan_note(spread: Spread, build: str) -> str:
     """The line of a plan about a build that the deploy names, or "" if every node has it."""
-    if view.state is BuildState.MISSING:
-        return f"no node has {readable(view.image)} yet"
-    return f"{readable(view.image)} is first copied to {', '.join(view.lacking)}" if view.lacking else ""
+    if not spread.holders(build):
+        return f"no node has {readable(build)} yet"
+    lacking = [holding.node.name for holding in spread.for_tasks(build).lacking(build)]
+    return f"{readable(build)} is first copied to {', '.join(lacking)}" if lacking else ""
 
 
-def problems(spread: Spread, build: str) -> Iterator[ProblemView]:
-    """The problems of a current build: no node has it, or it cannot be copied to a node."""
+def problems(spread: Spread, build: str, before: Mapping[str, ProblemView]) -> Iterator[ProblemView]:
+    """The problems of a current build: no node has it, or it cannot be copied to a node.
+
+    A problem from `before` stays until the build is seen, also if a new leader has not tried for long yet.
+    """
     cluster = spread.cluster
     name = build.removeprefix(BUILD_PREFIX)
-    if not spread.holders(build):
+    missing_id = f"build/{name}/{MISSING}"
+    is_lost = not spread.holders(build) and (
+        missing_id in before or not any(one.may_answer_soon for one in spread.holdings)
+    )
+    if is_lost:
         cause = f"replicas cannot start, because {_absence(spread, build)}"
-        problem = ProblemView(f"build/{name}/{MISSING}", Attention.NEEDS_YOU, "build", name, name, MISSING, cause)
+        problem = ProblemView(missing_id, Attention.NEEDS_YOU, "build", name, name, MISSING, cause)
         yield replace(problem, cluster=cluster, advice=_WAY_TO_BUILD, command="skep install")
         return
-    for node, failure in _lasting_failures(spread, build):
+    for node in (holding.node for holding in spread.lacking(build)):
         subject = f"{cluster}/{node.id}"
+        id = f"node/{subject}/{NOT_COPIED}/{name}"
+        failure = spread.failures.get((node.id, build))
+        if failure is None or not failure.is_lasting:
+            yield from [before[id]] if id in before else ()
+            continue
         yield ProblemView(
-            f"node/{subject}/{NOT_COPIED}/{name}",
+            id,
             Attention.NEEDS_YOU,
             "node",
             subject,
@@ -203,7 +228,7 @@ def _lasting_failures(spread: Spread, build: str) -> Iterator[tuple[Node, CopyFa
 
 def _absence(spread: Spread, build: str) -> str:
     text = f"no node has {readable(build)}"
-    return f"{text}, unless it is on {', '.join(spread.unreachable)}, out of reach" if spread.unreachable else text
+    return f"{text}, but skep cannot ask {', '.join(spread.unreachable)}" if spread.unreachable else text
 
 
 def _way_to_copy(spread: Spread, node: Node, failure: CopyFailure) -> str:

@@ -1,6 +1,6 @@
 """Builds on a simulated Swarm: copies between nodes, the waits of releases, retries, problems and cleaning."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
 import pytest
@@ -40,6 +40,8 @@ class Site(Project):
         self.load_s = 5.0
         self.load_errors: dict[str, Exception] = {}
         self.loads = 0
+        self.unreachable: set[str] = set()
+        image_ids = LocalCalls.image_ids
         load = LocalCalls.load_images
 
         async def slow_load(engine: LocalCalls, tar: AsyncIterator[bytes]) -> None:
@@ -49,9 +51,15 @@ class Site(Project):
                 raise error
             await load(engine, tar)
 
+        async def list_images(engine: LocalCalls) -> Mapping[str, str]:
+            if engine.endpoint.removeprefix("sim://") in self.unreachable:
+                raise UnavailableError("Permission denied")
+            return await image_ids(engine)
+
         async def look_up(engine: object, image: str, *args: object, **options: object) -> None:
             pytest.fail(f"a registry was asked for {image}")
 
+        patch.setattr(LocalCalls, "image_ids", list_images)
         patch.setattr(LocalCalls, "load_images", slow_load)
         patch.setattr(type(self.world.engine(self.machines[0])), "resolve_digest", look_up)
         await self.restart()
@@ -176,28 +184,77 @@ async def test_a_new_leader_repeats_the_copies_that_were_cut_off(site: Site) -> 
     assert (site.running(), site.rejected()) == ([ONE] * 3, 0)
 
 
-def _returning_host(policy: dict[str, Any]) -> Callable[[pytest.MonkeyPatch], None]:
-    async def test(site: Site) -> None:
-        site.web["deploy"] = {"mode": "global", "restart_policy": policy}
-        site.world.stop(site.machines[2])
-        await site.sleep(60)
-        await site.release(ONE)
-        assert site.running() == [ONE] * 2
-        site.load_s = 40
-        await site.start_last()
-        await site.sleep(30)
-        assert site.rejected()
-        await site.sleep(120)
-        assert site.running() == [ONE] * 3
-
-    return story(test)
+async def return_with_a_late_copy(site: Site, deploy: dict[str, Any]) -> None:
+    """Release while the last host is off, and let its copy take longer than its task."""
+    site.web["deploy"] = deploy
+    site.world.stop(site.machines[2])
+    await site.sleep(60)
+    await site.release(ONE)
+    site.load_s = 40
+    await site.start_last()
+    await site.sleep(30)
+    assert site.rejected()
+    await site.sleep(120)
 
 
 @pytest.mark.parametrize("policy", [{}, {"condition": "none"}, {"max_attempts": 1}])
 def test_a_host_that_was_off_gets_the_build_and_its_task(
     policy: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _returning_host(policy)(monkeypatch)
+    async def test(site: Site) -> None:
+        await return_with_a_late_copy(site, {"mode": "global", "restart_policy": policy})
+        assert site.running() == [ONE] * 3
+        assert (await site.core.status.view(SHOP)).converged
+
+    story(test)(monkeypatch)
+
+
+@story
+async def test_nodes_that_are_silent_for_a_moment_fail_no_deploy(site: Site) -> None:
+    site.build(ONE)
+    await site.apply()
+    site.world.cut(site.machines[1], 12)
+    await site.restart()
+    await site.sleep(11)
+    assert site.problems() == []
+    await site.settle()
+    assert site.running() == [ONE] * 3
+
+
+@story
+async def test_a_node_without_a_login_holds_a_release_until_it_is_drained(site: Site) -> None:
+    site.unreachable.add(site.hosts[2].name)
+    site.build(ONE)
+    await site.apply()
+    await site.sleep(90)
+    assert "Permission denied. Check that `skep install` reaches the hosts" in await site.status()
+    await site.restart()
+    await site.sleep(10)
+    assert [problem.name for problem in site.problems()] == [site.hosts[2].name]
+    manager = site.world.engine(site.machines[0])
+    [node] = [node for node in await manager.nodes() if node.name == site.hosts[2].name]
+    await manager.update_node(node.id, node.version, availability="drain")
+    await site.core.commands.retry(SHOP, ANN)
+    await site.settle()
+    assert site.running() == [ONE] * 3
+
+
+@story
+async def test_a_copy_with_other_layers_is_removed(site: Site) -> None:
+    site.build(ONE)
+    await site.core.builds.announce("prod", {ONE: ("", "")})
+    await site.sleep(2)
+    site.hosts[1].images[ONE] = "sha256:damaged"
+    await site.sleep(5)
+    assert site.holders(ONE) == [site.hosts[1]]
+
+
+@story
+async def test_doctor_lists_the_source_of_a_build(site: Site) -> None:
+    await site.release(ONE)
+    await site.core.builds.announce("prod", {ONE: ("../shop", "a" * 40)})
+    [gap] = (await site.core.doctor.examine("prod")).gaps
+    assert str(gap) == f"source build shop/web:one of shop_web: it is built from ../shop at commit {'a' * 12}"
 
 
 @story

@@ -19,7 +19,8 @@ def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None
     """Remove unused images from the nodes of a cluster.
 
     An image stays if a container, a service, a kept revision or skep itself needs it, or unless its registry confirms
-    that it has it. Containers and volumes are never removed. Exits 1 if a node could not be cleaned.
+    that it has it. A build that nothing needs stays for 7 days. Containers and volumes are never removed. Exits 1 if a
+    node could not be cleaned.
 
     \b
     Examples:

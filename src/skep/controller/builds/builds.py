@@ -16,7 +16,7 @@ from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.repository.stack_workloads import OwnedWorkloads
-from skep.model.build_views import BuildState, BuildsView, BuildView, KnownBuild, KnownBuilds
+from skep.model.build_views import BuildState, BuildsView, KnownBuild, KnownBuilds
 from skep.model.builds import BUILD_PREFIX
 from skep.model.cleaning import Keep, NeededImage
 from skep.model.engine import ClusterKind
@@ -146,30 +146,31 @@ class Builds:
 
     async def faults(self, spec: Spec) -> list[Fault]:
         """A fault for each field that names a build that no node has."""
-        views = await self._views_of(spec)
-        return [Fault(view.message, path) for path, view in views.items() if view.state is BuildState.MISSING]
+        if (spread := await self._spread_for(spec)) is None:
+            return []
+        refusals = {path: decisions.refusal(spread, build) for path, build in builds_in(spec).items()}
+        return [Fault(refusal, path) for path, refusal in refusals.items() if refusal]
 
     async def notes(self, spec: Spec) -> list[str]:
         """The notes of a plan about the builds that some nodes lack."""
-        notes = map(decisions.plan_note, (await self._views_of(spec)).values())
-        return list(dict.fromkeys(filter(None, notes)))
+        if (spread := await self._spread_for(spec)) is None:
+            return []
+        notes = (decisions.plan_note(spread, build) for build in sorted({*builds_in(spec).values()}))
+        return list(filter(None, notes))
 
-    async def _views_of(self, spec: Spec) -> dict[str, BuildView]:
-        """The spec's builds by their fields. Empty while its Swarm is unreachable: the deploy's gate then checks."""
+    async def _spread_for(self, spec: Spec) -> Spread | None:
+        """Look for the spec's builds. None without any, or while its Swarm is unreachable: the gate then checks."""
         builds = builds_in(spec)
         if not builds or isinstance(spec, GroupSpec):
-            return {}
+            return None
         names = await self.parts.clusters.names()
         if unplaced(spec.cluster, names):
-            return {}
+            return None
         [cluster] = [spec.cluster] if spec.cluster else names
         try:
-            if not await self.is_swarm(cluster):
-                return {}
-            spread = await self._look_for(cluster, builds.values())
+            return await self._look_for(cluster, builds.values()) if await self.is_swarm(cluster) else None
         except (NotReadyError, UnavailableError):
-            return {}
-        return {path: build_view(spread, build) for path, build in builds.items()}
+            return None
 
     # --- Deploys
 

@@ -116,7 +116,7 @@ class ClusterCopies:
                 raise
             except (SkepError, TimeoutError) as error:
                 why = str(error) or f"node {node.name} has not listed its images within {READ_S:g} s"
-                holding = Holding(node, before.builds if before else frozenset(), why, self._clock.monotonic_s())
+                holding = (before or Holding(node)).after_silence(why, self._clock.monotonic_s())
             self._holdings[node.id] = holding
             return holding
 

@@ -9,7 +9,7 @@ from skep.controller.builds.builds import Builds, builds_of
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.workloads.swarm.status import has_restart_limit
 from skep.model.builds import readable
-from skep.model.errors import ConflictError
+from skep.model.errors import ConflictError, RefusedError
 from skep.model.json import number_at, object_at
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, WorkloadSpec
@@ -17,7 +17,7 @@ from skep.planner import builds as decisions
 from skep.planner.builds import Spread
 from skep.planner.render.service_spec import image_of
 from skep.service_updates import send_update
-from skep.store.documents import SpecDocument, spec_of
+from skep.store.documents import PROBLEMS_PATH, ReportedProblems, SpecDocument, decode, spec_of
 
 BUILDS = "builds"
 """The name of this work in problems."""
@@ -26,7 +26,7 @@ LOOK_S = 30.0
 """The interval of reading the nodes' images. A node that joins or returns is read at once."""
 
 TROUBLED_LOOK_S = 5.0
-"""The interval of rounds while a node has not answered, or the Swarm has not."""
+"""The interval of rounds while a copy fails, or a node or the Swarm does not answer."""
 
 RETRY_TASKS_S = 300.0
 """The least time between two retries of a service, in case its tasks fail for another reason."""
@@ -46,6 +46,15 @@ class BuildKeeper:
         self._problems: dict[str, list[ProblemView]] = {}
         """The problems of each cluster that has wanted builds."""
         self._retried_s: dict[Key, float] = {}
+
+    async def begin(self) -> None:
+        """Take over the problems of the previous leader, so that none counts as resolved before its build is seen."""
+        with suppress(RefusedError):
+            stored = await self._parts.store.get(PROBLEMS_PATH)
+            for _, problem in decode(ReportedProblems, stored.value).problems if stored else ():
+                if problem.reason in (decisions.MISSING, decisions.NOT_COPIED):
+                    self._problems.setdefault(problem.cluster, []).append(problem)
+        self._show_problems()
 
     def start(self) -> None:
         self._parts.catalog.listeners.append(self._on_spec)
@@ -71,14 +80,17 @@ class BuildKeeper:
         self._problems = {cluster: self._problems.get(cluster, []) for cluster in clusters}
         for gone in set(supervisor.failing(BUILDS)).difference(clusters, [""]):
             supervisor.forget(BUILDS, gone)
-        pauses_s = [LOOK_S if named else math.inf]
+        pauses_s = [LOOK_S if users or clusters else math.inf]
         for cluster in clusters:
             with supervisor.guard(BUILDS, cluster) as attempt:
                 pauses_s.append(await self._keep(cluster, users.get(cluster, ())))
             if attempt.error:
                 pauses_s.append(TROUBLED_LOOK_S)
-        self._publish(BUILDS, [problem for problems in self._problems.values() for problem in problems])
+        self._show_problems()
         return self._clock.wall_s() + min(pauses_s)
+
+    def _show_problems(self) -> None:
+        self._publish(BUILDS, [problem for problems in self._problems.values() for problem in problems])
 
     async def _keep(self, cluster: str, users: Sequence[SpecDocument]) -> float:
         """Take one round over a cluster. Returns the pause before its next one."""
@@ -101,8 +113,9 @@ class BuildKeeper:
         return min([TROUBLED_LOOK_S if is_troubled else LOOK_S, *retries_s])
 
     def _report(self, spread: Spread, current: Sequence[str]) -> None:
-        since_s = {problem.id: problem.since_s for problem in self._problems[spread.cluster]}
-        found = (problem for build in current for problem in decisions.problems(spread, build))
+        before = {problem.id: problem for problem in self._problems[spread.cluster]}
+        since_s = {id: problem.since_s for id, problem in before.items()}
+        found = (problem for build in current for problem in decisions.problems(spread, build, before))
         now_s = self._clock.wall_s()
         self._problems[spread.cluster] = [replace(problem, since_s=since_s.get(problem.id, now_s)) for problem in found]
 

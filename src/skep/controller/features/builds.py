@@ -11,5 +11,8 @@ class BuildFeature(Feature):
     def __init__(self, core: Core) -> None:
         self._keeper = BuildKeeper(core.builds, core.publish)
 
+    async def begin(self, *, is_restored: bool) -> None:
+        await self._keeper.begin()
+
     def start(self, supervisor: Supervisor) -> None:
         self._keeper.start()
