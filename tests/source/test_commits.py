@@ -7,6 +7,7 @@ import pytest
 
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.stack_files import read_stacks, setup_of
+from skep.model.build_record import BuildRecord, encode_records
 from skep.model.commit import Commit, CommitRefusedError
 from skep.model.errors import Fault, UnavailableError
 from skep.model.folder import FORMAT, MARKER_FILE
@@ -73,6 +74,19 @@ async def test_an_encrypted_env_gives_the_stack_of_the_plain_one(checkout: Check
     assert (after.spec, after.mark) == (before.spec, before.mark)
     checkout.write("stacks/shop/.env", "DB_PASSWORD=other\n")
     assert "exists too" in str((await pushed(checkout, source)).unreadable["shop"])
+
+
+async def test_a_commit_deploys_only_recorded_builds(checkout: Checkout, source: GitSource) -> None:
+    checkout.write(FILE, "services:\n  web:\n    build: ../../../elsewhere\n")
+    checkout.write("stacks/wiki/compose.yaml", web())
+    found = await pushed(checkout, source)
+    assert list(found.stacks) == ["wiki"]
+    assert "Run `skep build shop`, commit builds.json, and push" in found.unreadable["shop"][0].message
+    record = BuildRecord("b1", "", False, "", "192.0.2.11", "2026-01-01T00:00:00Z")
+    checkout.write("builds.json", encode_records({"shop/web": record}))
+    local = read_stacks(checkout.secrets.folder, checkout.secrets)
+    found = await pushed(checkout, source)
+    assert [(one.spec, one.mark) for one in found.stacks.values()] == [(one.spec, one.mark) for one in local]
 
 
 async def test_each_unreadable_stack_has_its_own_fault(checkout: Checkout, source: GitSource) -> None:

@@ -13,11 +13,13 @@ from skep.cli.output import plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
 from skep.installation.marker import find_marker
+from skep.model.build_record import Records
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import STACKS
 from skep.model.spec import StackSpec
 from skep.model.user_text import decode
-from skep.specs.compose.folder import OUTSIDE
+from skep.specs.compose.builds import unbuilt_faults
+from skep.specs.compose.folder import OUTSIDE, recorded_builds
 from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host, StackFolder
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
@@ -51,6 +53,7 @@ def load_stack(
 
     try:
         files = [file for path in paths for file in _stack_files(path, compose)]
+        home = _stack_folder(files[0])
         host = Host(
             read,
             dict(os.environ),
@@ -58,10 +61,13 @@ def load_stack(
             os.path.exists,
             lambda path: _secret(files[0], path),
             lambda: bool(find_marker(Path()) or find_marker(Path(files[0]).parent)),
-            stack_folder=_stack_folder(files[0]),
+            stack_folder=home,
+            records=partial(_records, home) if home else None,
             env_secret=lambda path: _env_secret(files[0], path),
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
+        if unbuilt := unbuilt_faults(stack.builds, "or `skep install`"):
+            raise InvalidError(unbuilt)
     except OSError as error:
         raise CommandError(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
     except InvalidError as error:
@@ -81,6 +87,10 @@ def _stack_folder(file: str) -> StackFolder | None:
         if folder.parent.name == STACKS and (found := find_marker(root)) and found[0] == root.resolve():
             return StackFolder(str(folder), partial(_entries, found[0]))
     return None
+
+
+def _records(home: StackFolder) -> Records:
+    return recorded_builds(lambda name: (Path(home.directory).parent.parent / name).read_bytes())
 
 
 def _entries(root: Path, path: str) -> list[str]:

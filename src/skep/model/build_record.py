@@ -31,7 +31,8 @@ class BuildRecord:
     """The current build of a service. The field names are the stored format.
 
     commit: that of the source, or empty if git does not have the source. dirty: the source differed from that commit.
-    keys: a digest of the service's `build` keys. builder: a host's address. time: in UTC, as ISO 8601.
+    keys: a digest of the service's `build` keys, and of a Dockerfile outside of its context.
+    builder: a host's address. time: in UTC, as ISO 8601.
     """
 
     tag: str
@@ -53,6 +54,7 @@ def image_of(name: str, tag: str) -> str:
 
 
 def encode_records(records: Records) -> bytes:
+    """The content of the file, with a line for each field, so that git can merge the builds of two services."""
     builds = {name: asdict(records[name]) for name in sorted(records)}
     return json.dumps({"format": FORMAT, "builds": builds}, indent=2).encode() + b"\n"
 

@@ -8,6 +8,7 @@ It differs from `ALIAS_PREFIX`, because an alias stands for the image of a regis
 
 
 def is_build(image: str) -> bool:
+    """Whether the image is a build of an installation."""
     return image.startswith(BUILD_PREFIX)
 
 

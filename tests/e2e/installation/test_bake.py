@@ -14,7 +14,7 @@ services:
   base:
     build: {context: ../../../shop, target: base}
     deploy: {replicas: 0}
-  web.1:
+  web:
     build:
       context: ../../../shop
       target: web
@@ -54,7 +54,7 @@ def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Lap
     laptop.add_buildx()
 
     def tag() -> str:
-        return str(json.loads((laptop.folder / "builds.json").read_text())["builds"]["shop/web.1"]["tag"])
+        return str(json.loads((laptop.folder / "builds.json").read_text())["builds"]["shop/web"]["tag"])
 
     def container() -> str:
         return host.run("docker ps --quiet --filter name=shop_web").strip()
@@ -62,7 +62,7 @@ def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Lap
     laptop.install(FROM_SHELL="shell", DOCKER_CONTEXT="other", BUILDX_BUILDER="other")
     assert host.run(f"docker exec {container()} cat /base /facts /note") == "base\n$5 $HOME|file|default|7\nnote"
     first = (tag(), container())
-    assert "shop/web.1: built " in laptop.install()
+    assert "shop/web: built " in laptop.install()
     laptop.install("--build")
     assert (tag(), container()) == first
 
@@ -73,4 +73,4 @@ def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Lap
     assert tag() != first[0] and container() == first[1]
     laptop.install()
     assert container() not in ("", first[1])
-    assert "hunter2" not in laptop.screen
+    assert "hunter2" not in laptop.screen and "--allow" not in laptop.screen

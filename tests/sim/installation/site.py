@@ -14,7 +14,7 @@ from skep.installation.folder import Folder
 from skep.installation.installer import Installer
 from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
-from skep.installation.surroundings import Preview, Program, Surroundings
+from skep.installation.surroundings import Builder, Preview, Program, Surroundings
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
 from skep.model.source import SourceOptions
@@ -80,6 +80,7 @@ class Site:
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
         self.is_rebuild, self.is_settled = False, True
         self.source: SourceOptions | None = None
+        self.builder: Builder | None = None
 
     # --- The user
 
@@ -98,7 +99,9 @@ class Site:
         self.network.changes.clear()
         files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
         settings = FolderSettings("prod", {}, {}, self.settings, files, self.source)
-        outside = Surroundings(self.connect, self, self, Program(self.version, self.build, self.fetch), "ann")
+        outside = Surroundings(
+            self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder
+        )
         return run(Installer(self.folder, settings, outside, Consent(**consent), is_dry=is_dry).run)
 
     def fetch(self, platform: object) -> Path:

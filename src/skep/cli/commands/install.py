@@ -70,7 +70,6 @@ def install(
       skep install --dry-run
       skep install --build
       skep install prod --yes --wheels ./wheels
-      skep install prod --adopt
       skep install prod --restore
     """
     folder = Folder.open(path)
@@ -81,38 +80,51 @@ def install(
         raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets)
-    converted = converted_files(folder.path, stacks)
-    _warn(folder, stacks, converted)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
-    machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    leader = ApiLeader(
-        machines,
-        settings,
-        stacks,
-        program.build,
-        allowed.adopt,
-        no_backup=no_backup,
-        rollback_on_failure=rollback_on_failure,
-        pull=pull,
-        handover=replace(_handover(secrets, settings, stacks, allowed), pulls=pull, converted=converted),
-        rebuilder=rebuilder,
-    )
-    builder = FolderBuilder(
-        folder,
-        builds_of(stacks),
-        terminal,
-        secrets.key.digest,
-        builder=settings.builder,
-        again=build,
-        on_recorded=lambda: leader.take_stacks(read_again()),
-    )
+    leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
+    leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
+    builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder)
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
         has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
+
+
+def _leader(
+    secrets: Secrets,
+    settings: FolderSettings,
+    stacks: Sequence[FolderStack],
+    terminal: Terminal,
+    allowed: Consent,
+    program: Program,
+    *,
+    pull: bool,
+) -> ApiLeader:
+    """The leader's side of the install. Also prints the warnings about the folder's files."""
+    folder = secrets.folder
+    converted = converted_files(folder.path, stacks)
+    _warn(folder, stacks, converted)
+    machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
+    handover = replace(_handover(secrets, settings, stacks, allowed), pulls=pull, converted=converted)
+    return ApiLeader(machines, settings, stacks, program.build, allowed.adopt, pull=pull, handover=handover)
+
+
+def _builder(
+    secrets: Secrets, leader: ApiLeader, terminal: Terminal, read: Callable[[], Sequence[FolderStack]], *, again: bool
+) -> FolderBuilder:
+    """The builder of the leader's stacks. After a new build, the leader deploys the stacks that `read` returns."""
+    return FolderBuilder(
+        secrets.folder,
+        builds_of(leader.stacks),
+        terminal,
+        secrets.key.digest,
+        builder=leader.settings.builder,
+        again=again,
+        on_recorded=lambda: leader.take_stacks(read()),
+    )
 
 
 def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:

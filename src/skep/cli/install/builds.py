@@ -18,6 +18,7 @@ from skep.specs.compose.folder import FolderStack
 
 
 def builds_of(stacks: Sequence[FolderStack]) -> list[ServiceBuild]:
+    """The services of these stacks that are built from source."""
     return [build for stack in stacks for build in stack.stack.builds]
 
 

@@ -25,7 +25,7 @@ from skep.cli.polling import poll
 from skep.cli.source_tables import PATH, PLAN_S, short, state_text
 from skep.cli.tables import View
 from skep.model.errors import Fault
-from skep.model.folder import STACKS
+from skep.model.folder import BUILDS_FILE, STACKS
 from skep.model.json import object_at
 from skep.model.paths import PATH_LABEL
 from skep.model.source import SourceOptions, SourceState, SyncAction
@@ -59,8 +59,8 @@ def source_of(client: Client) -> View | None:
 
 
 def ignore_warnings(folder: Path, stacks: Sequence[FolderStack] = ()) -> list[str]:
-    """Warn of the stacks' variables, overrides and mounted files that git ignores, or that git could not tell."""
-    patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml")
+    """Warn of the stacks' variables, overrides, builds and mounted files that git ignores, or if git cannot tell."""
+    patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml", BUILDS_FILE)
     mounted = (f":(literal){file}" for stack in stacks for file in _mounted_files(stack))
     command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns, *mounted]
     try:

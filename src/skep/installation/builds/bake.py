@@ -7,6 +7,7 @@ input, and runs in an empty directory.
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,10 @@ from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
 
 CHECK_S = 60.0
+
+_ASKS_FOR_PRIVILEGES = (0, 17)
+_ASKS_FOR_FILES = (0, 19)
+"""The versions of buildx from which bake takes `--allow`, and needs it also for SSH agents and for other folders."""
 
 _BAKE = ("docker", "buildx", "bake", "--file", "-")
 _OTHER_ENGINES = ("DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "DOCKER_DEFAULT_PLATFORM")
@@ -44,15 +49,18 @@ class Bake:
 
     def check(self) -> None:
         """Raise RefusedError without buildx, or if bake does not accept the keys. This reads no context."""
-        try:
-            done = self._call([*_BAKE, "--print", "--progress=quiet"], self.file({}))
-            version = self._call(["docker", "buildx", "version"], b"") if done.returncode else done
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise RefusedError(_NO_BUILDX.format(cause=getattr(error, "strerror", None) or "no answer")) from error
-        if version.returncode:
-            raise RefusedError(_NO_BUILDX.format(cause=_text(version.stderr).partition("\n")[0]))
+        done = self._call([*_BAKE, "--print", "--progress=quiet"], self.file({}))
         if done.returncode:
+            self._version()
             raise RefusedError(f"stack/{self._builds[0].stack}: bake refuses its `build` keys: {_text(done.stderr)}")
+
+    def _version(self) -> tuple[int, int]:
+        """The version of buildx. One that cannot be read counts as recent. Raises RefusedError without buildx."""
+        done = self._call(["docker", "buildx", "version"], b"")
+        if done.returncode:
+            raise RefusedError(_NO_BUILDX.format(cause=_text(done.stderr).partition("\n")[0]))
+        found = re.search(rb" v?(?!0\.0\.)(\d+)\.(\d+)", done.stdout)
+        return (int(found[1]), int(found[2])) if found else _ASKS_FOR_FILES
 
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
         """Build these services as these images, on the Engine at this socket. Bake prints its progress to stderr.
@@ -96,13 +104,16 @@ class Bake:
 
     def _entitlements(self, services: Collection[str]) -> list[str]:
         """The options that allow what the keys ask for. Bake would otherwise ask on the terminal."""
-        allowed: set[str] = set()
+        version = self._version()
+        if version < _ASKS_FOR_PRIVILEGES:
+            return []
+        allowed = {"fs.read=*"} if version >= _ASKS_FOR_FILES else set()
         for build in (build for build in self._builds if build.service in services):
             keys: Mapping[str, Any] = build.keys
             allowed.update(keys.get("entitlements", ()))
             if keys.get("network") == "host":
                 allowed.add("network.host")
-            if keys.get("ssh"):
+            if keys.get("ssh") and version >= _ASKS_FOR_FILES:
                 allowed.add("ssh")
         return [f"--allow={name}" for name in sorted(allowed)]
 
@@ -113,14 +124,25 @@ class Bake:
             for name, value in os.environ.items()
             if name not in _OTHER_ENGINES and not name.startswith(("COMPOSE_", "BUILDX_BAKE_", "BUILDX_BUILDER"))
         }
-        return {**kept, **self._secrets, "BUILDX_BAKE_ENTITLEMENTS_FS": "0"}  # each context is outside bake's directory
+        return {**kept, **self._secrets}
 
     def _call(self, command: Sequence[str], content: bytes) -> subprocess.CompletedProcess[bytes]:
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
             environment = {**self._environment(), "DOCKER_HOST": f"unix://{empty}/none"}
-            return subprocess.run(
-                command, input=content, capture_output=True, cwd=empty, env=environment, timeout=CHECK_S, check=False
-            )
+            try:
+                return subprocess.run(
+                    command,
+                    input=content,
+                    capture_output=True,
+                    cwd=empty,
+                    env=environment,
+                    timeout=CHECK_S,
+                    check=False,
+                )
+            except OSError as error:
+                raise RefusedError(_NO_BUILDX.format(cause=f"docker: {error.strerror}")) from error
+            except subprocess.TimeoutExpired:
+                raise RefusedError(_NO_BUILDX.format(cause=f"no answer in {CHECK_S:g} s")) from None
 
 
 def _literal(value: object) -> object:

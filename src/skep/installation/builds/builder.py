@@ -110,7 +110,9 @@ class FolderBuilder:
         return present
 
     def _keys(self, build: ServiceBuild) -> str:
-        return self._digest(json.dumps(build.keys, sort_keys=True).encode())[:16]
+        """A digest of the build's inputs that its commit does not cover."""
+        dockerfile = Source(self._folder.path, build).outer_dockerfile()
+        return self._digest(json.dumps(build.keys, sort_keys=True).encode() + dockerfile)[:16]
 
     def _is_recorded_source(self, build: ServiceBuild, record: BuildRecord, source: Source) -> bool:
         return not record.dirty and record.keys == self._keys(build) and source.equals(record.commit)
@@ -125,13 +127,13 @@ class FolderBuilder:
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
         if due.origin.dirty or not due.origin.commit:
-            yield f"Warning: {build.name}: a rebuild of the site cannot repeat this build. Commit the source first"
+            yield f"Warning: {build.name}: no commit has this source, so a rebuild of the site cannot repeat the build"
 
     def _age_line(self, build: ServiceBuild, record: BuildRecord, source: Source) -> str:
         age_s = time.time() - datetime.fromisoformat(record.time).timestamp()
         line = f"{build.name}: built {age_text(age_s)} ago from {_described(record)}"
         if record.keys != self._keys(build):
-            return f"{line}. Its `build` keys have changed since: --build builds it again"
+            return f"{line}. Its `build` keys or Dockerfile have changed: --build builds it again"
         is_comparable = record.commit and not record.dirty and source.origin().commit
         if is_comparable and not source.equals(record.commit):
             return f"{line}. The source has changed since: --build builds it again"
@@ -143,7 +145,7 @@ class FolderBuilder:
         if record.dirty or not record.commit:
             cause = f"Its source was {_described(record)}. Put that source into {place}, and add --build"
         elif record.keys != self._keys(build):
-            cause = "Its `build` keys have changed since. Put them back, or add --build to take the new ones"
+            cause = "Its `build` keys or Dockerfile have changed. Put them back, or add --build to take the new ones"
         else:
             cause = (
                 f"Check out commit {record.commit} in {place}, without changes, or add --build to take what is there"

@@ -13,6 +13,9 @@ from skep.specs.compose.builds import ServiceBuild, is_path
 
 GIT_S = 60.0
 
+_SET_IN_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
+"""In a hook of the folder's repository, these would hide the repository of the source."""
+
 
 @dataclass(frozen=True, slots=True)
 class Origin:
@@ -23,10 +26,10 @@ class Origin:
 
 
 class Source:
-    """The files that a build reads: its contexts and its Dockerfile.
+    """The contexts of a build.
 
-    Only those count, so a commit that changes other files leaves the source as it was. Files that git ignores do not
-    count, nor do those that an install writes into a `folder` within the context.
+    Only their files count, so a commit that changes other files leaves the source as it was. Files that git ignores
+    do not count, nor do those that an install writes into a `folder` within the context.
     """
 
     def __init__(self, folder: Path, build: ServiceBuild) -> None:
@@ -36,7 +39,17 @@ class Source:
         further = keys.get("additional_contexts", {}).values()
         self._paths = [local_path(folder, path) for path in further if path and is_path(path)]
         if self._context:
-            self._paths += [self._context, self._context / keys.get("dockerfile", "Dockerfile")]
+            self._paths.append(self._context)
+        self._dockerfile = keys.get("dockerfile", "Dockerfile")
+
+    def outer_dockerfile(self) -> bytes:
+        """The content of a Dockerfile outside of the context, which may be in another repository. Otherwise empty."""
+        if self._context is None or (path := local_path(self._context, self._dockerfile)).is_relative_to(self._context):
+            return b""
+        try:
+            return path.read_bytes()
+        except OSError:
+            return b""
 
     def origin(self) -> Origin:
         commit = (self._git("rev-parse", "--verify", "HEAD") or "").strip()
@@ -68,6 +81,3 @@ class Source:
         except (OSError, subprocess.SubprocessError):
             return None
         return os.fsdecode(done.stdout)
-
-
-_SET_IN_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet, restore_command
+from skep.model.builds import is_build
 from skep.model.database_images import major_of, server_in
 from skep.model.databases import is_within
 from skep.model.durations import time_text
@@ -128,6 +129,8 @@ def can_read(reader: str, writer: str) -> bool:
     """Whether the server in the image `reader` is known to read the files of the image `writer`."""
     if build_of(reader) and build_of(reader) == build_of(writer):
         return True
+    if is_build(reader):
+        return reader == writer  # its tag tells no version, but never moves
     if server_in(reader):
         return bool(major_of(reader)) and (server_in(reader), major_of(reader)) == (server_in(writer), major_of(writer))
     # The tags of other images tell no version. Without two digests to compare, only the user's own tag is left.
@@ -164,7 +167,9 @@ class Mismatch:
             ways.append(f"The last dump is of {time_text(dump_s)}. To load it, run `{dump_command}`")
         else:
             ways.append("The repository has no dump of it")
-        if self.writer and self.writer != self.reader:  # with the same tag and no digest, that would change nothing
+        if is_build(self.reader) and is_build(self.writer):
+            ways.append("A build's tag tells no version, so compare the FROM lines of both builds' Dockerfiles")
+        elif self.writer and self.writer != self.reader:  # with the same tag and no digest, that would change nothing
             ways.append(f"To use the files, first give {self.service} the image {self.writer}")
         return ". ".join([*ways, WAY_PAST])
 

@@ -86,6 +86,8 @@ def build_key(node: Node, place: Place, context: Context) -> list[_Written] | No
 
 def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
     """The builds of the active services, without their secrets. Each of these services gets its `image`, in place."""
+    # The folder names the records, since a deploy by hand may give the stack another name.
+    stack = posixpath.basename(host.stack_folder.directory) if host.stack_folder else namespace.stack
     builds = []
     for name, service in namespace.project.section("services").items():
         if "build" not in service.places or host.records is None:
@@ -95,7 +97,7 @@ def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
             namespace.report.warn(place, "ignored: a service with an image is never built; to build it, remove `image`")
             continue
         keys = _resolved(service.get("build", ()), host.directory, namespace.report)
-        build = ServiceBuild(namespace.stack, name, keys, host.records().get(f"{namespace.stack}/{name}"), place)
+        build = ServiceBuild(stack, name, keys, host.records().get(f"{stack}/{name}"), place)
         service.put("image", build.image, place)
         builds.append(build)
     return builds
@@ -159,6 +161,7 @@ def _keys(directory: str) -> Shape:
         "args": _arguments,
         "labels": pairs(literal_text),
         "secrets": list_of(_as_written),
+        "entitlements": list_of(text),
     }
 
     def read(node: Node, place: Place, context: Context) -> Section:

@@ -48,7 +48,7 @@ class Variables:
         if name == PROJECT_NAME and (value is None or self.project not in (None, value)):
             self.report.unlike_compose(place, f"{PROJECT_NAME} is not the stack's name")
         if value and self.report.encrypted.is_exposed(name, value, place.path):
-            self.report.warn(place, f"{name} is encrypted, but skep cannot hide its value in this field")
+            self.report.warn(place, f"{name} is encrypted, but {_exposure(place)}")
         if name in self.implicit:
             self.implicit_used.setdefault(name, place)
         return value
@@ -193,6 +193,13 @@ class Variables:
         if value is None or (separator == ":-" and not value):
             return default + rest
         return value + rest
+
+
+def _exposure(place: Place) -> str:
+    """Why a password is not safe at this place."""
+    if re.search(r"\.build\.(args|labels|dockerfile_inline)\b", place.path):
+        return "the image and the build's output may show its value. Pass it with `build.secrets`"
+    return "skep cannot hide its value in this field"
 
 
 def _may_refer(node: Node) -> bool:

@@ -1,0 +1,156 @@
+"""The builder's decisions and its record, with real git, fake hosts, and a bake that copies one file."""
+
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from skep.cli.install.builds import builds_of
+from skep.cli.install.terminal import Terminal
+from skep.installation.builds.bake import Bake
+from skep.installation.builds.builder import FolderBuilder
+from skep.installation.stack_files import read_records, read_stacks
+from skep.model.build_record import BuildRecord
+from skep.model.errors import RefusedError, RejectedError
+from tests.engines.git import commit, git
+from tests.fakes.installed_host import FakeHosts
+from tests.installation.folders import make_folder
+from tests.installation.test_stack_files import FILE, write
+
+A, B = "192.0.2.11", "192.0.2.12"
+REAL_CHECK = Bake.check
+
+
+class Project:
+    """One repository with the folder `prod` and the source `shop`. An image's ID is the text of its Dockerfile."""
+
+    def __init__(self, home: Path) -> None:
+        self.home = home
+        self.secrets = make_folder(home / "repository")
+        self.root = home / "repository"
+        self.dockerfile = self.root / "shop/Dockerfile"
+        self.network = FakeHosts()
+        self.wipe()
+        write(self.root / "prod" / FILE, "services:\n  web: {build: ../../../shop}\n")
+        write(self.dockerfile, "one")
+        commit(self.root)
+
+    def wipe(self) -> None:
+        for address in (A, B):
+            self.network.add(address, has_docker=True)
+
+    @property
+    def record(self) -> BuildRecord:
+        return read_records(self.secrets.folder)["shop/web"]
+
+    async def bake(self, engine: Path, images: Mapping[str, str]) -> None:
+        if self.dockerfile.read_text() == "broken":
+            raise RejectedError("the build failed")
+        self.network.hosts[engine.name].images |= dict.fromkeys(images.values(), self.dockerfile.read_text())
+
+    async def install(self, *, again: bool = False, builder: str = "", needs_all: bool = True) -> str:
+        folder = self.secrets.folder
+        builds = builds_of(read_stacks(folder, self.secrets))
+        console = Terminal(is_confirmed=True)
+        subject = FolderBuilder(folder, builds, console, self.secrets.key.digest, builder=builder, again=again)
+        hosts = self.network.hosts
+        plan = await subject.plan([host.state for host in hosts.values()], hosts, needs_all=needs_all)
+        if plan.builder:
+            await subject.build(hosts[plan.builder])
+        return "\n".join(plan.lines)
+
+
+@pytest.fixture
+async def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
+    """After its first build."""
+    (tmp_path / "repository").mkdir()
+    project = Project(tmp_path)
+    monkeypatch.setattr(Bake, "check", lambda _: None)
+    monkeypatch.setattr(Bake, "run", project.bake)
+    await project.install()
+    return project
+
+
+async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:
+    first = project.record
+    assert (first.commit, first.dirty, first.builder) == (git(project.root, "rev-parse", "HEAD").strip(), False, A)
+    commit(project.root)  # the record itself
+    await project.install(again=True)
+    assert project.record == first and len(project.network.hosts[A].images) == 1
+    write(project.dockerfile, "two")
+    assert "The source has changed since: --build" in await project.install()
+    assert project.record == first
+    assert "cannot repeat the build" in await project.install(again=True)
+    second = project.record
+    assert second.dirty and second.tag != first.tag
+    commit(project.root)
+    await project.install(again=True)
+    assert (project.record.tag, project.record.dirty) == (second.tag, False)
+
+
+async def test_a_failed_build_records_nothing(project: Project) -> None:
+    first = project.record
+    write(project.dockerfile, "broken")
+    with pytest.raises(RejectedError, match="No build was recorded"):
+        await project.install(again=True)
+    assert project.record == first
+
+
+async def test_a_lost_build_keeps_its_tag_only_with_its_own_source(project: Project) -> None:
+    first = project.record
+    project.wipe()
+    write(project.root / "shop/new.py", "")
+    with pytest.raises(RefusedError, match=f"Check out commit {first.commit}"):
+        await project.install()
+    assert "Warning: shop/web: no host has" in await project.install(needs_all=False)
+    (project.root / "shop/new.py").unlink()
+    commit(project.root)
+    await project.install()
+    assert project.record == first
+    assert project.network.hosts[A].images == {f"127.0.0.2:0/shop/web:{first.tag}": "one"}
+    project.wipe()
+    write(project.dockerfile, "two")
+    assert "may migrate the data" in await project.install(again=True)
+    assert project.record.tag != first.tag
+
+
+async def test_a_lost_build_is_not_repeated_with_other_keys_or_without_git(project: Project) -> None:
+    project.wipe()
+    write(project.root / "prod" / FILE, "services:\n  web: {build: {context: ../../../shop, target: new}}\n")
+    with pytest.raises(RefusedError, match="keys or Dockerfile have changed"):
+        await project.install()
+    shutil.rmtree(project.root / ".git")
+    await project.install(again=True)
+    project.wipe()
+    with pytest.raises(RefusedError, match=r"outside of git.*--build"):
+        await project.install()
+
+
+async def test_a_dockerfile_outside_of_the_repository_counts_by_its_content(project: Project) -> None:
+    write(project.home / "Dockerfile", "outer")
+    keys = "{context: ../../../shop, dockerfile: ../../Dockerfile}"
+    write(project.root / "prod" / FILE, f"services:\n  web: {{build: {keys}}}\n")
+    await project.install(again=True)
+    assert not project.record.dirty
+    write(project.home / "Dockerfile", "edited")
+    assert "keys or Dockerfile have changed" in await project.install()
+
+
+async def test_the_recorded_builder_stays_unless_the_setting_names_another(project: Project) -> None:
+    write(project.dockerfile, "two")
+    await project.install(again=True, builder=B)
+    assert f"The builder is {B}" in await project.install(again=True)
+    del project.network.hosts[B]
+    with pytest.raises(RefusedError, match=f"the builder {B} does not answer"):
+        await project.install(again=True, builder=B)
+    assert f"The builder is {A}" in await project.install(again=True)
+
+
+async def test_one_refusal_names_all_obstacles(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    project.network.hosts[B].change(architecture="aarch64")
+    shutil.rmtree(project.root / "shop")
+    monkeypatch.setattr(Bake, "check", REAL_CHECK)
+    monkeypatch.setenv("PATH", str(project.home))
+    with pytest.raises(RefusedError, match=r"(?s)one architecture.*is no folder.*docker buildx.*Nothing was changed"):
+        await project.install(again=True)
