@@ -24,6 +24,9 @@ PINNED = "pinned"
 CLOSED = "closed"
 """Its value while a container that Swarm has given up may still write the volume. No new one starts then."""
 
+NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
+"""Host paths that containers mount to talk to their node."""
+
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 """Docker's rule for local volumes. It excludes templates, whose volumes differ from task to task."""
 

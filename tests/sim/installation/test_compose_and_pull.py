@@ -25,6 +25,15 @@ def test_the_plan_names_each_value_that_the_compose_key_changes(laptop: Laptop) 
     assert (laptop.install(), laptop.plan()) == (DEPLOYED, "")
 
 
+def test_many_paths_and_new_volumes_take_one_line_each(laptop: Laptop) -> None:
+    volumes = [f"./{name}:/{name}" for name in "abcd"]
+    laptop.write("shop", web={"image": "web:1", "volumes": volumes}, top={"x-skep": {"compose": True}})
+    assert [line.strip() for line in laptop.plan().splitlines() if "path." in line] == [
+        "Note: each of ./a, ./b, ./c, ./d becomes a volume, as shop_path.a for the first",
+        "Note: volumes shop_path.a, shop_path.b, shop_path.c, shop_path.d are new, and each will be pinned to one node",
+    ]
+
+
 def publish(laptop: Laptop, digit: str) -> str:
     digest = f"sha256:{digit * 64}"
     laptop.project.sim.world.registry["web:1"] = digest

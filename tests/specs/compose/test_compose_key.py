@@ -65,6 +65,26 @@ def test_only_a_written_restart_ends_restarts(lines: tuple[str, ...], policy: ob
     assert messages(stack) == []
 
 
+def test_a_service_that_may_be_meant_to_run_once_is_named() -> None:
+    [message] = messages(read(web("command: migrate") + KEY))
+    assert message.endswith('(web); if one should run once, give it `restart: "no"`')
+
+
+def test_a_restart_policy_takes_the_words_of_restart() -> None:
+    stack = read(web("deploy: {restart_policy: {condition: unless-stopped}}") + KEY)
+    assert (body(stack)["TaskTemplate"]["RestartPolicy"], messages(stack)) == ({"Condition": "any"}, [])
+
+
+def test_a_service_never_leaves_the_network_of_its_vpn_in_silence() -> None:
+    with pytest.raises(InvalidError, match="would bypass the other one"):
+        read(web("network_mode: 'service:vpn'") + KEY)
+
+
+def test_data_in_an_absolute_path_is_named_as_unsaved() -> None:
+    assert messages(read(web("volumes: ['/var/run/docker.sock:/s', '/srv:/r:ro']") + KEY)) == []
+    assert "no backup can have the absolute paths of web" in messages(read(web("volumes: ['/srv:/w']") + KEY))[0]
+
+
 def test_tmpfs_and_shm_size_become_mounts() -> None:
     stack = read(web("tmpfs: [/tmp, '/run:size=1m,mode=755,ro']", "shm_size: 128mb") + KEY)
     assert container(stack)["Mounts"] == [

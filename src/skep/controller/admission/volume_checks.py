@@ -41,6 +41,7 @@ from skep.planner.sets.policy_checks import (
 from skep.planner.volumes.checks import (
     Writer,
     live_writer,
+    new_volumes_note,
     pin_faults,
     revived_writers,
     second_writers,
@@ -226,16 +227,17 @@ class VolumeChecks:
         pinned = {volume for spec in request.workloads for volume in pinned_by(spec)}
         pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
         notes: list[str] = []
+        added: dict[str, WorkloadSpec] = {}
         for spec in request.workloads:
             before = cluster.stored.get(spec.name)
             said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
             notes += [text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said]
-            added = [volume for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)]
-            notes += [await self._place_note(cluster, spec, volume) for volume in added]
+            added |= {volume: spec for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)}
             dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, request.workloads))
             for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
                 notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
-        return tuple(filter(None, dict.fromkeys(notes)))
+        notes += await self._place_notes(cluster, added)
+        return tuple(dict.fromkeys(notes))
 
     async def _policy_notes(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
@@ -274,25 +276,26 @@ class VolumeChecks:
             faults.append(access_fault(repository, cluster.name, *access))
         return tuple(f"backups cannot work yet: {fault}" for fault in faults if fault)
 
-    async def _place_note(self, cluster: _Cluster, spec: WorkloadSpec, volume: str) -> str:
-        """Say where a volume that the workload newly mounts exists, or that it is new. May return ""."""
+    async def _place_notes(self, cluster: _Cluster, added: Mapping[str, WorkloadSpec]) -> list[str]:
+        """Say where each volume exists that a workload newly mounts. The new volumes share a note."""
         if cluster.swarm is None:
-            return ""
-        if note := site_note(cluster.sites[volume]):
-            return note
+            return []
         nodes = cluster.swarm.nodes
-        seen = await self.pins.look_for(cluster.name, volume, nodes)
-        if seen.remote:
-            return ""
-        if holders := sorted(node.name for node in nodes if node.id in seen.has):
-            return f"volume {volume} exists on {listing(holders)}"
-        unasked = sorted(node.name for node in nodes if node.id not in seen.lacks and not unmet_constraints(spec, node))
-        if not unasked or len(nodes) == 1:
-            return f"volume {volume} is new, and will be pinned to one node"
-        return (
-            f"volume {volume} counts as new, but it is unknown whether it exists on {listing(unasked)}, where skep "
-            f"cannot look. If it does, first run `skep volume pin {volume} NODE`"
-        )
+        notes = []
+        by_unasked: dict[tuple[str, ...], list[str]] = {}
+        for volume, spec in added.items():
+            if note := site_note(cluster.sites[volume]):
+                notes.append(note)
+                continue
+            seen = await self.pins.look_for(cluster.name, volume, nodes)
+            if seen.remote:
+                continue
+            if holders := sorted(node.name for node in nodes if node.id in seen.has):
+                notes.append(f"volume {volume} exists on {listing(holders)}")
+                continue
+            unasked = (node.name for node in nodes if node.id not in seen.lacks and not unmet_constraints(spec, node))
+            by_unasked.setdefault(tuple(sorted(unasked)) if len(nodes) > 1 else (), []).append(volume)
+        return [*notes, *(new_volumes_note(volumes, unasked) for unasked, volumes in by_unasked.items())]
 
     async def _clusters(self, requests: Sequence[DataRequest]) -> list[tuple[DataRequest, _Cluster]]:
         """Each request that has mounts or a policy, with its cluster. Each cluster is read once."""

@@ -1,6 +1,5 @@
 """Finds what a new spec would do to data: the faults that refuse it, and the warnings of its plan."""
 
-import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -10,15 +9,12 @@ from skep.model.json import list_at, object_at, value_at
 from skep.model.service_drain import is_updating, written_mounts
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
+from skep.model.volumes import NO_DATA, VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.constraints import constraint_parts
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import replicas_of
 from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet_constraints
-
-NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
-"""Host paths that containers mount to talk to their node."""
 
 
 def data_mounts(spec: WorkloadSpec) -> list[Mount]:
@@ -191,6 +187,19 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
     ]
     if loose and not (spec.mode == "global" or pinned or _has_one_node(spec)):
         yield f"skep cannot pin {_named(loose)}: if Swarm moves {name} to another node, that data stays behind"
+
+
+def new_volumes_note(volumes: Sequence[str], unasked: Sequence[str]) -> str:
+    """The note about volumes that no node was seen to have. `unasked` are the nodes where skep cannot look."""
+    is_one = len(volumes) == 1
+    subject = f"volume {volumes[0]}" if is_one else f"volumes {', '.join(volumes)}"
+    if not unasked:
+        return f"{subject} {'is new, and' if is_one else 'are new, and each'} will be pinned to one node"
+    doubt = "counts as new, but it is unknown whether it" if is_one else "count as new, but it is unknown whether one"
+    return (
+        f"{subject} {doubt} exists on {listing([*unasked])}, where skep cannot look. "
+        f"If it does, first run `skep volume pin {volumes[0] if is_one else 'VOLUME'} NODE`"
+    )
 
 
 def _has_one_node(spec: WorkloadSpec) -> bool:

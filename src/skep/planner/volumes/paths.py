@@ -14,19 +14,36 @@ from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.planner.volumes.swaps import by_hand_command, naming_edit
 
+_LINES_MAX = 3
+
 
 def path_notes(contents: StackContents, earlier: StackContents) -> list[str]:
     """A line for each path of a stack, unless its `earlier` contents had the same object for that path."""
-    said = set(_described(earlier))
-    return sorted(set(_described(contents)) - said)
+    volumes = dict(sorted(set(_volumes(contents)) - set(_volumes(earlier))))
+    files = set(_described_files(contents)) - set(_described_files(earlier))
+    return sorted([*_described_volumes(volumes), *files])
 
 
-def _described(contents: StackContents) -> Iterator[str]:
+def _volumes(contents: StackContents) -> Iterator[tuple[str, str]]:
+    """Each path that stands for a volume, with that volume's name."""
     for service in contents.services:
         for mount in map(object_at, list_at(service.body, "TaskTemplate", "ContainerSpec", "Mounts")):
             if path := object_at(mount, "VolumeOptions", "Labels").get(PATH_LABEL):
-                scope = "" if str(path).startswith("./") else ". Another stack with this path gets another volume"
-                yield f"{path} becomes volume {mount.get('Source')}{scope}"
+                yield str(path), str(mount.get("Source"))
+
+
+def _described_volumes(volumes: dict[str, str]) -> Iterator[str]:
+    """A line for each path and its volume. Many paths in the stack's own folder share one line."""
+    own = [path for path in volumes if path.startswith("./")]
+    joined = own if len(own) > _LINES_MAX else []
+    if joined:
+        yield f"each of {', '.join(joined)} becomes a volume, as {volumes[joined[0]]} for the first"
+    for path in (path for path in volumes if path not in joined):
+        scope = "" if path in own else ". Another stack with this path gets another volume"
+        yield f"{path} becomes volume {volumes[path]}{scope}"
+
+
+def _described_files(contents: StackContents) -> Iterator[str]:
     for kind, objects in (("config", contents.configs), ("secret", contents.secrets)):
         for data in objects:
             if path := object_at(data.body, "Labels").get(PATH_LABEL):

@@ -48,11 +48,10 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
     a command of the service's own, a `restart` on another service, or the file's name.
     """
     services = project.section("services")
-    if report.has_compose_key:
-        return
-    if report.as_compose:
+    if report.as_compose and not report.has_compose_key:
         _warn_about_no_restart(services, awaited, report)
         return
+    is_installed = report.is_folder or report.has_compose_key
     has_restart = any("restart" in service for service in services.values())
     names = [
         name
@@ -60,13 +59,18 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         if name not in awaited and service.keys().isdisjoint({"restart", "deploy"})
         if has_restart
         or service.keys() & {"command", "entrypoint"}
-        or ("compose" in posixpath.basename(service.place.file) and not report.is_folder)
+        or ("compose" in posixpath.basename(service.place.file) and not is_installed)
     ]
     if names:
         listed = shortened(", ".join(names), QUOTED_MAX)
         message = f"without `restart`, a service is started again even after exit code 0 ({listed})"
-        warn = report.warn_occasionally if report.is_folder else report.unlike_compose  # the key would not change it
-        warn(services[names[0]].place, message, f"services.{names[0]}.restart")
+        place = services[names[0]].place
+        subject = f"services.{names[0]}.restart"
+        if is_installed:  # x-skep.compose does not change this rule
+            advice = '; if one should run once, give it `restart: "no"`' if report.has_compose_key else ""
+            report.warn_occasionally(place, message + advice, subject)
+        else:
+            report.unlike_compose(place, message, subject)
 
 
 def _warn_about_no_restart(services: Section, awaited: Collection[str], report: Report) -> None:

@@ -22,6 +22,10 @@ _OTHER_ADDRESS = (
     "a Swarm cannot keep a port to one address, and would open it on every address of every node. "
     "Remove the entry, or remove the address if everybody may reach the port"
 )
+_SHARED_NETWORK = (
+    "a Swarm cannot share a container's network, so this service's traffic would bypass the other one, such as a VPN. "
+    "If that is harmless, remove the line, and let the services reach each other by name"
+)
 
 
 def has_key(text: str, file: str, report: Report) -> bool:
@@ -58,6 +62,8 @@ def adapt_to_swarm(project: Section, report: Report) -> None:
         if network.get("driver") == "bridge":
             del network["driver"]
     for service in project.section("services").values():
+        if service.get("network_mode", "").startswith(("service:", "container:")):
+            report.error(service.at("network_mode"), _SHARED_NETWORK)
         if "ports" in service:
             service["ports"] = [port for port in service["ports"] if _is_published(port, report)]
         if mounts := _memory_mounts(service, report):

@@ -60,7 +60,7 @@ _OPEN_PORT = (
     "Other services need no published port, so remove the entry"
 )
 _SWARM_ALTERNATIVES = {
-    "network_mode": "attach an external network such as host",
+    "network_mode": "attach an external network such as host, with `networks: [host]` and `host: {external: true}`",
     "privileged": "use cap_add",
     "shm_size": "mount a volume of type tmpfs at /dev/shm",
     "tmpfs": "mount a volume of type tmpfs",

@@ -263,7 +263,7 @@ def _full_folder_fault(use: _Use, found: Sequence[str]) -> str:
     """The error for a folder with files. `found` are its first files, by their paths inside it."""
     listed = {re.sub(r"[^a-zA-Z0-9._-]", "-", name).strip("._-") or "file": name for name in found[:LISTED_MAX]}
     written = use.mount[RELATIVE]
-    references = (f"{{source: {key}, target: {_scalar(use.target, name)}}}" for key, name in listed.items())
+    references = (_reference(key, use.target, name) for key, name in listed.items())
     definitions = (f"{key}: {{file: {_scalar(written, name)}}}" for key, name in listed.items())
     more = ", and likewise for its further files" if len(found) > len(listed) else ""
     return (
@@ -274,6 +274,12 @@ def _full_folder_fault(use: _Use, found: Sequence[str]) -> str:
         f"these files. {_IMPORT}. "
         "(3) For source code, delete the mount, and put the code into the image"
     )
+
+
+def _reference(key: str, folder: str, name: str) -> str:
+    """An entry of a service's `configs`. A script must stay executable."""
+    mode = f", mode: 0{SCRIPT_MODE:o}" if name.endswith(".sh") else ""
+    return f"{{source: {key}, target: {_scalar(folder, name)}{mode}}}"
 
 
 def _scalar(folder: str, name: str) -> str:

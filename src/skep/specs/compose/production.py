@@ -5,6 +5,7 @@ from skep.model.databases import RECIPES
 from skep.model.errors import shortened
 from skep.model.json import list_at, object_at, value_at
 from skep.model.stack import StackContents, StackService
+from skep.model.volumes import NO_DATA
 from skep.specs.compose.report import QUOTED_MAX, Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
@@ -16,6 +17,10 @@ def warn_about_gaps(contents: StackContents, project: Section, report: Report) -
         names = shortened(", ".join(unsaved), QUOTED_MAX)
         advice = "Add `backup: REPOSITORY` here, as in docs/data.md"
         report.warn(project.at(EXTENSION), f"the data of {names} has no backup. {advice}")
+    if bound := [service.name for service in contents.services if _writes_host_data(service)]:
+        names = shortened(", ".join(bound), QUOTED_MAX)
+        advice = "For new data, write `./NAME` in place of the path, which becomes a volume"
+        report.warn(project.at(EXTENSION), f"no backup can have the absolute paths of {names}. {advice}")
     for service in contents.services:
         server = server_in(str(value_at(service.body, "TaskTemplate", "ContainerSpec", "Image")))
         if server and service.name in unsaved and not service.options.is_dumped:
@@ -26,7 +31,15 @@ def warn_about_gaps(contents: StackContents, project: Section, report: Report) -
 
 def _unsaved_volumes(service: StackService) -> set[str]:
     """The named volumes that a service writes, without those that are disposable or have a policy of their own."""
+    return _written(service, "volume").difference(service.options.disposable, dict(service.options.backups))
+
+
+def _writes_host_data(service: StackService) -> bool:
+    return not all(map(NO_DATA.fullmatch, _written(service, "bind")))
+
+
+def _written(service: StackService, kind: str) -> set[str]:
+    """The sources of a service's writable mounts of one type."""
     mounts = map(object_at, list_at(service.body, "TaskTemplate", "ContainerSpec", "Mounts"))
-    written = (mount for mount in mounts if mount.get("Type") == "volume" and not mount.get("ReadOnly"))
-    volumes = {str(mount["Source"]) for mount in written if mount.get("Source")}
-    return volumes.difference(service.options.disposable, dict(service.options.backups))
+    written = (mount for mount in mounts if mount.get("Type") == kind and not mount.get("ReadOnly"))
+    return {str(mount["Source"]) for mount in written if mount.get("Source")}

@@ -75,6 +75,17 @@ _RESERVATIONS = record(
         "devices": list_of(_DEVICE_REQUEST),
     }
 )
+_CONDITION = choice("none", "on-failure", "any", checked_by_engine=True)
+_COMPOSE_CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any"}
+
+
+def _restart_condition(node: Node, place: Place, context: Context) -> object:
+    """The condition of a restart policy. Compose also takes the words of `restart`."""
+    if context.report.has_compose_key and (condition := _COMPOSE_CONDITIONS.get(text(node, place, context))):
+        return condition
+    return _CONDITION(node, place, context)
+
+
 _DEPLOY = record(
     {
         "mode": choice("replicated", "global", "replicated-job", "global-job"),
@@ -88,7 +99,7 @@ _DEPLOY = record(
         ),
         "restart_policy": record(
             {
-                "condition": choice("none", "on-failure", "any", checked_by_engine=True),
+                "condition": _restart_condition,
                 "delay": _DURATION,
                 "max_attempts": _COUNT,
                 "window": _DURATION,
