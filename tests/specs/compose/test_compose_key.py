@@ -88,7 +88,7 @@ def test_data_in_an_absolute_path_is_named_as_unsaved() -> None:
 def test_tmpfs_and_shm_size_become_mounts() -> None:
     stack = read(web("tmpfs: [/tmp, '/run:size=1m,mode=755,ro']", "shm_size: 128mb") + KEY)
     assert container(stack)["Mounts"] == [
-        {"Type": "tmpfs", "Target": "/tmp", "TmpfsOptions": {}},
+        {"Type": "tmpfs", "Target": "/tmp"},
         {"Type": "tmpfs", "Target": "/run", "ReadOnly": True, "TmpfsOptions": {"SizeBytes": 2**20, "Mode": 0o755}},
         {"Type": "tmpfs", "Target": "/dev/shm", "TmpfsOptions": {"SizeBytes": 2**27}},
     ]

@@ -16,10 +16,9 @@ from skep.model.gaps import Gap, GapKind
 from skep.model.images import registry_host
 from skep.model.restic import Repository
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
-from skep.model.volumes import Pin, backup_policies, is_on_disk
+from skep.model.volumes import NO_DATA, Pin, backup_policies, is_on_disk
 from skep.planner.backups.members import Exclusion, members_of, unsuited
 from skep.planner.stacks.objects import declared, external, references
-from skep.planner.volumes.checks import NO_DATA
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
 

@@ -51,7 +51,7 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
     if report.as_compose and not report.has_compose_key:
         _warn_about_no_restart(services, awaited, report)
         return
-    is_installed = report.is_folder or report.has_compose_key
+    is_installed = report.is_installed or report.has_compose_key
     has_restart = any("restart" in service for service in services.values())
     names = [
         name

@@ -112,5 +112,7 @@ def _tmpfs_mount(entry: str, place: Place, report: Report) -> Section:
         raise ValueError(entry)
     if options.keys() - TMPFS_OPTIONS:
         report.warn(place, "options other than size, mode and ro are ignored: root owns it, and it runs no programs")
-    settings = Section(place, size=size, mode=mode)
-    return Section(place, type="tmpfs", target=target, read_only="ro" in options, tmpfs=settings)
+    mount = Section(place, type="tmpfs", target=target, read_only="ro" in options)
+    if size or mode:
+        mount["tmpfs"] = Section(place, size=size, mode=mode)
+    return mount

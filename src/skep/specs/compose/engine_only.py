@@ -84,7 +84,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         )
     if bound := [port for port in service.get("ports", ()) if port.get("host_ip")]:
         for port in bound:
-            advice = f", or add {COMPOSE_KEY}, which leaves out ports on loopback" if report.is_folder else ""
+            advice = f", or add {COMPOSE_KEY}, which leaves out ports on loopback" if report.is_installed else ""
             report.warn_on_swarm(port.place, _OPEN_PORT + advice)
         ports = [renamed(port, _PORT) for port in service["ports"]]
         if _is_valid("Ports", ports, service.at("ports"), report):
@@ -117,7 +117,7 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
             value = None
         if value is not None and _is_valid(field, value, service.at(key), report):
             hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
-            if report.is_folder and key in ("shm_size", "tmpfs"):
+            if report.is_installed and key in ("shm_size", "tmpfs"):
                 hint += f", or add {COMPOSE_KEY}"
             report.warn_on_swarm(service.at(key), f"ignored on a Swarm; {hint}")
             yield field, value

@@ -40,7 +40,7 @@ def networks(namespace: Namespace) -> tuple[JsonObject, ...]:
         if is_external(network):
             continue
         if network.get("driver") == "bridge":
-            advice = f"remove this line, or add {COMPOSE_KEY}" if namespace.report.is_folder else "remove this line"
+            advice = f"remove this line, or add {COMPOSE_KEY}" if namespace.report.is_installed else "remove this line"
             namespace.report.warn_on_swarm(network.at("driver"), f"on a Swarm, services can't use a bridge; {advice}")
         name = namespace.name(key, network)
         bodies[name] = {

@@ -122,7 +122,12 @@ def read_stack(
 
     `name` overrides the files' top-level name. `compose` selects the rules of Compose over those of `docker stack`.
     """
-    report = Report(as_compose=compose, is_folder=host.is_folder, reads_builds=host.records is not None)
+    report = Report(
+        as_compose=compose,
+        is_folder=host.is_folder,
+        is_installed=host.stack_folder is not None,
+        reads_builds=host.records is not None,
+    )
     if not files:
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)

@@ -70,15 +70,24 @@ class Report:
     has_compose_key: the stack has chosen those rules with `x-skep.compose`, and is adapted to a Swarm.
     is_folder: as in `Host`. Such a reading has no flags and no environment.
     reads_builds: `build` has an effect, as it does in an installation.
+    is_installed: the files are a stack of an installation, even if a command with flags reads them.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
     encrypted: the values that no message may quote.
     """
 
-    def __init__(self, *, as_compose: bool = False, is_folder: bool = False, reads_builds: bool = False) -> None:
+    def __init__(
+        self,
+        *,
+        as_compose: bool = False,
+        is_folder: bool = False,
+        is_installed: bool = False,
+        reads_builds: bool = False,
+    ) -> None:
         self.as_compose = as_compose
         self.has_compose_key = False
         self.is_folder = is_folder
+        self.is_installed = is_folder or is_installed
         self.reads_builds = reads_builds
         self.occasional: dict[Fault, str] = {}
         self.encrypted = EncryptedValues()
@@ -92,7 +101,7 @@ class Report:
     @property
     def compose_switch(self) -> str:
         """The way to select Compose's rules, for messages."""
-        return COMPOSE_KEY if self.is_folder else "--compose"
+        return COMPOSE_KEY if self.is_installed else "--compose"
 
     def error(self, place: Place, message: str) -> None:
         """Record an error. Reading continues, to find the others."""
