@@ -1,8 +1,11 @@
 """An install that changes the rules of a running stack, or rolls out moved tags."""
 
+import json
+from typing import Any
+
 import pytest
 
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
 
@@ -23,6 +26,25 @@ def test_the_plan_names_each_value_that_the_compose_key_changes(laptop: Laptop) 
     assert "PLAIN" not in plan
     assert "hunter2" not in plan
     assert (laptop.install(), laptop.plan()) == (DEPLOYED, "")
+
+
+def test_a_server_that_lacks_the_key_still_names_the_changes(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> None:
+    web = {"image": "web:1", "shm_size": "1g"}
+    laptop.write("shop", web=web)
+    laptop.install()
+    laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
+    post = laptop.post
+
+    def post_to_older(route: str, body: Any, *more: Any) -> Any:
+        files = [{**file, "text": file["text"].replace('"Compose":', '"Unknown":')} for file in body["files"]]
+        try:
+            return post(route, {**body, "files": files}, *more)
+        except ServerRefusalError as refusal:
+            renamed = json.loads(json.dumps(refusal.body).replace("Unknown", "Compose"))
+            raise ServerRefusalError(refusal.status, renamed) from None
+
+    monkeypatch.setattr(laptop, "post", post_to_older)
+    assert "volumes added: " in laptop.plan()
 
 
 def test_many_paths_and_new_volumes_take_one_line_each(laptop: Laptop) -> None:
