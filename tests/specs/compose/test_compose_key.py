@@ -85,6 +85,12 @@ def test_data_in_an_absolute_path_is_named_as_unsaved() -> None:
     assert "no backup can have the absolute paths of web" in messages(read(web("volumes: ['/srv:/w']") + KEY))[0]
 
 
+def test_an_optional_service_of_another_profile_gets_one_warning() -> None:
+    text = web("depends_on: {extra: {condition: service_started, required: false}}")
+    stack = read(text + "  extra: {image: extra, profiles: [more]}\n" + KEY)
+    assert messages(stack) == ["the service is left out; enable it with COMPOSE_PROFILES in .env"]
+
+
 def test_tmpfs_and_shm_size_become_mounts() -> None:
     stack = read(web("tmpfs: [/tmp, '/run:size=1m,mode=755,ro']", "shm_size: 128mb") + KEY)
     assert container(stack)["Mounts"] == [

@@ -37,7 +37,9 @@ def _defined(entries: Section, project: Section, report: Report) -> dict[str, Se
     services = project.section("services")
     for name, entry in entries.items():
         if name in project.section("disabled"):
-            _reject(entry, f"service {entry.place.quote(name)} is in no active profile; add --profile", report)
+            advice = "set COMPOSE_PROFILES in .env" if report.is_folder else "add --profile"
+            if entry.get("required", True) or not report.has_compose_key:  # the service has a warning of its own
+                _reject(entry, f"service {entry.place.quote(name)} is in no active profile; {advice}", report)
         elif name not in services.places:
             _reject(entry, f"undefined service {entry.place.quote(name)}{report.suggest(name, services)}", report)
     return {name: entries[name] for name in sorted(entries) if name in services}

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
-from skep.model.stack import StackContents, StackData
+from skep.model.stack import StackContents, StackData, StackService
 from skep.specs.compose import backups, builds, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.builds import ServiceBuild
@@ -140,17 +140,7 @@ def read_stack(
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)
-    compose_behaviour.apply_host_names(project, report)
-    schedules.take_over_labels(project, report)
-    depends_on = dependencies(project, report)
-    awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
-    services = tuple(
-        stack_service(service, namespace, sources, entries, must_complete=service in awaited)
-        for service, entries in depends_on.items()
-    )
-    compose_behaviour.warn_about_restarts(project, awaited, report)
-    if not services:
-        report.warn(project.at("services"), "the stack has no services")
+    services = _services(namespace, sources)
     objects.check_definitions(namespace)
     backups.check_policies(namespace)
     contents = StackContents(
@@ -175,6 +165,24 @@ def read_stack(
         sources.names(),
         builds=tuple(built),
     )
+
+
+def _services(namespace: Namespace, sources: Files) -> tuple[StackService, ...]:
+    """Build the services of the merged project."""
+    project = namespace.project
+    report = namespace.report
+    compose_behaviour.apply_host_names(project, report)
+    schedules.take_over_labels(project, report)
+    depends_on = dependencies(project, report)
+    awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
+    services = tuple(
+        stack_service(service, namespace, sources, entries, must_complete=service in awaited)
+        for service, entries in depends_on.items()
+    )
+    compose_behaviour.warn_about_restarts(project, awaited, report)
+    if not services:
+        report.warn(project.at("services"), "the stack has no services")
+    return services
 
 
 def _stack_name(given: str | None, project: Section, report: Report) -> str:

@@ -101,7 +101,8 @@ class Variables:
             if stray and not self.report.as_compose:  # Docker forgets the error if a valid reference follows.
                 self.report.warn(
                     place,
-                    "a $ that starts no variable is dropped, as in Docker but not with --compose; write $$ to keep it",
+                    f"a $ that starts no variable is dropped, as in Docker but not with {self.report.compose_switch}; "
+                    "write $$ to keep it",
                 )
                 stray = False
             if operator:
@@ -118,7 +119,8 @@ class Variables:
                 position = tail.end()
                 self.report.warn(
                     place,
-                    f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker but not with --compose; add braces",
+                    f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker but not with "
+                    f"{self.report.compose_switch}; add braces",
                 )
             value = self._evaluate(name, operator, argument, place, depth)
             if match["operator"] and not depth and self._docker_value(name, operator, argument) not in (None, value):
