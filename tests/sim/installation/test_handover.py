@@ -136,6 +136,25 @@ def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) 
     assert (synced.install(), synced.lasting_version()) == (DEPLOYED, "1")
 
 
+def test_a_pull_rolls_out_a_moved_tag_beside_the_source(synced: Team) -> None:
+    site = synced.admin.site
+    digest = f"sha256:{'b' * 64}"
+    site.sim.world.registry["web:1"] = digest
+    for node in site.site.swarm.nodes.values():
+        node.host.images["web:1"] = digest
+    leader = replace(synced.leader(), pull=True)
+    preview = leader.preview(SERVERS, [], [A, B, C], is_final=True)
+    assert preview.content_differs
+    assert "deploy again, because of --pull" in preview.sections["Stacks"][0]
+    leader.deliver(SERVERS, [], EXPECTED.settings, lambda: None)
+    synced.wait()
+    assert digest in site.site.swarm.services.named("shop_web").spec["TaskTemplate"]["ContainerSpec"]["Image"]
+    assert ([row["state"] for row in synced.source("stacks")], synced.is_up_to_date()) == (["synced"], True)
+    synced.edit("2")
+    synced.push()
+    assert synced.lasting_version() == "2"
+
+
 def test_a_source_that_returns_has_a_new_handover(synced: Team) -> None:
     synced.options = None
     synced.restart_server()

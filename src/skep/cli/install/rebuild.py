@@ -7,7 +7,7 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
-from skep.cli.install.stacks import deliver_stacks, files_of
+from skep.cli.install.stacks import Pull, deliver_stacks, files_of
 from skep.cli.output import say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
@@ -147,6 +147,7 @@ class Rebuilder:
                     skipped=skipped,
                     require_lock=require_lock,
                     is_rebuild=True,
+                    pull=Pull.NO,
                     **options,
                 )
                 left = left - due

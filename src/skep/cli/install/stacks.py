@@ -163,6 +163,8 @@ class _Comparison:
         """Name all that differs from the folder and stays, and the tags that no registry has answered for."""
         yield from self._lookup_notes
         if self._pull is Pull.ONLY:
+            others = sorted(self._last.keys() - self._stacks.keys())
+            yield from (f"stack/{plain(name)}: not in the folder, so its tags are not looked up" for name in others)
             return
         for view in self._views.values():
             if view["kind"] == "stack" and view["name"] in self._stacks:
@@ -202,12 +204,12 @@ class _Comparison:
         ]
 
     def _unpulled(self) -> list[str]:
-        """A failure for each stack of the source whose tags this folder cannot have looked up."""
+        """A failure for each stack of the folder that runs another version."""
         pulled = {name for name, verdict in self.verdicts.items() if verdict in (Verdict.DELIVERED, Verdict.MOVED)}
         return [
             f"stack/{name}: its tags were not looked up, because it does not run this folder's version. "
             "Run `git pull`, and see `skep source status`"
-            for name in sorted({*self._stacks, *self._last} - pulled)
+            for name in sorted(self._stacks.keys() - pulled)
         ]
 
     def _kept(self, name: str) -> str:
