@@ -132,6 +132,7 @@ def builds_in(spec: Spec) -> dict[str, str]:
 
 
 def is_recent(known: KnownBuild, now_s: float) -> bool:
+    """Whether the build is kept even if no revision names it."""
     return now_s - known.needed_s < KEPT_S
 
 

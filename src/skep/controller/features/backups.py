@@ -83,18 +83,15 @@ class BackupFeature(Feature):
         self.searches = BackupSearches(cluster_volumes, jobs, core.supervisor)
         jobs.listeners.append(self.searches.note)
         self.last_good = self._problems.last_good
-        self.gaps = GapFinder(
-            core.catalog,
-            core.topology,
-            core.repositories,
-            self.last_good,
-            options.installed is not None,
-            core.builds.known,
-        )
+        self.gaps = self._gap_finder(core)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         retentions = Retentions(core.catalog, policies, core.stack_records, records, jobs, events, clock, world.rng)
         self._upkeep = Upkeep(repositories, policies, records, retentions, jobs, events, core.supervisor, clock)
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
+
+    def _gap_finder(self, core: Core) -> GapFinder:
+        has_folder = core.options.installed is not None
+        return GapFinder(core.catalog, core.topology, core.repositories, self.last_good, has_folder, core.builds.known)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
