@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from skep.model.engine import Volume
 from skep.model.errors import InvalidError
 from skep.model.installed import RepositoryAccess
 from skep.model.spec import StackSpec
@@ -70,3 +71,12 @@ async def test_a_backed_up_path_has_the_same_way_past(site: Followed) -> None:
     assert BY_HAND in await site.detail() and "volume pin" not in await site.detail()
     await site.by_hand(respelled)
     assert await site.sync() == "synced"
+
+
+@scenario
+async def test_a_volume_that_was_filled_beforehand_is_found_and_pinned(site: Followed) -> None:
+    [host] = (node.host for node in site.swarm.nodes.values())
+    host.volumes["shop_path.uploads"] = Volume("shop_path.uploads", {}, 0.0)
+    assert f"volume shop_path.uploads exists on {host.name}" in await notes(site, shop("./uploads:/uploads"))
+    await site.install(shop("./uploads:/uploads"))
+    assert (await site.core.pins.stored("managers"))["shop_path.uploads"].node_name == host.name
