@@ -8,8 +8,9 @@ from skep.model.engine import Volume
 from skep.model.errors import InvalidError
 from skep.model.installed import RepositoryAccess
 from skep.model.spec import StackSpec
+from skep.model.views import ApplyOptions
 from tests.fakes.restic import REPOSITORY
-from tests.sim.source.followed import Followed, scenario
+from tests.sim.source.followed import BOB, Followed, scenario
 from tests.sim.stack_files import request
 from tests.specs.compose.path_stacks import shop
 
@@ -80,3 +81,18 @@ async def test_a_volume_that_was_filled_beforehand_is_found_and_pinned(site: Fol
     assert f"volume shop_path.uploads exists on {host.name}" in await notes(site, shop("./uploads:/uploads"))
     await site.install(shop("./uploads:/uploads"))
     assert (await site.core.pins.stored("managers"))["shop_path.uploads"].node_name == host.name
+
+
+@scenario
+async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site: Followed) -> None:
+    bound = shop("/srv/shop/data:/data")
+    await site.by_hand(bound)
+    await site.core.commands.free(bound.key, BOB)
+    await site.sleep(40)
+    tasks = site.tasks()
+    adopt = ApplyOptions(adopt=True, marks={"shop": "1"})
+    with pytest.raises(InvalidError, match=r"held.*mount /srv/shop/data there.*--wait --adopt`"):
+        await site.core.commands.apply(request(shop("./data:/data")), BOB, adopt)
+    await site.core.commands.apply(request(bound), BOB, adopt)
+    await site.sleep(40)
+    assert site.tasks() == tasks

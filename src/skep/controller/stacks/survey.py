@@ -15,7 +15,7 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stack import NAMESPACE_LABEL, StackService
 from skep.model.state import Deploy, ServiceImage
 from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
@@ -24,6 +24,7 @@ from skep.planner.stacks.objects import Inventory, references
 from skep.planner.volumes.paths import PathChange, path_changes
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
+from skep.specs.stack_service import workload_of
 from skep.store.documents import SpecDocument, spec_of
 
 
@@ -93,8 +94,17 @@ class StackSurvey:
         return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
 
     def path_changes(self) -> list[PathChange]:
-        """The changes of mounts for which a delivery is held."""
-        return path_changes(self._deployed(), self.workloads)
+        """The changes of mounts for which a delivery is held, also in the services that it would adopt."""
+        unmanaged = self._unmanaged()
+        changes = path_changes([*self._deployed(), *unmanaged], self.workloads)
+        return [replace(change, adopts=bool(unmanaged)) for change in changes]
+
+    def _unmanaged(self) -> list[WorkloadSpec]:
+        """The stack's running services that skep does not manage yet, as workloads."""
+        stack = self.spec.name
+        names = (*(one.name for one in self.workloads), *self.orphans())
+        live = (self.services[name] for name in names if name in self.services and not self.own_workload(name))
+        return [workload_of(StackService(one.name.removeprefix(f"{stack}_"), one.spec), stack, "") for one in live]
 
     def changes_rules(self) -> bool:
         """Whether the request adds `x-skep.compose` to services that the stack has, or removes it."""

@@ -52,12 +52,16 @@ def _described_files(contents: StackContents) -> Iterator[str]:
 
 @dataclass(frozen=True, slots=True)
 class PathChange:
-    """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it."""
+    """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it.
+
+    adopts: the stack's deploy needs `--adopt`.
+    """
 
     stack: str
     service: str
     effect: str
     remedy: str
+    adopts: bool = False
 
     @property
     def refusal(self) -> str:
@@ -71,7 +75,8 @@ class PathChange:
 
     @property
     def _way_past(self) -> str:
-        return f"If the change is meant, deploy it once by hand: `{by_hand_command(self.stack)}`"
+        flag = " --adopt" if self.adopts else ""
+        return f"If the change is meant, deploy it once by hand: `{by_hand_command(self.stack)}{flag}`"
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
@@ -116,7 +121,8 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
 def _remedy(new: WorkloadSpec, before: Mount, old_path: str, new_path: str) -> str:
     assert new.stack is not None
     if before.type != "volume":
-        return 'To keep the data, first copy it: see "Bring existing data" in docs/deploy.md'
+        guide = 'see "Bring existing data" in docs/deploy.md'
+        return f"To keep the data, mount {before.source} there, or first copy it: {guide}"
     if new_path:
         return f"To keep the data, add {naming_edit(new.stack.stack, new_path, before.source)}"
     if _has_file_at(new, before.target):
