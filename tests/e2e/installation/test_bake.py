@@ -6,8 +6,11 @@ import shutil
 import pytest
 
 from tests.e2e.laptop import Laptop
+from tests.engines.git import commit
+from tests.engines.host_systems import BARE_SYSTEMD
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.timeout(1800)]
+
 
 STACK = """
 services:
@@ -19,7 +22,7 @@ services:
       context: ../../../shop
       target: web
       args: [PRICE=$$5 $$HOME, FROM_ENV, FROM_SHELL]
-      additional_contexts: {extra: ./extra, first: "service:base"}
+      additional_contexts: {extra: ../../../shop/extra, first: "service:base"}
       secrets: [token]
       network: host
       shm_size: 64m
@@ -42,15 +45,16 @@ CMD ["sleep", "9999"]
 """
 
 
-def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Laptop) -> None:
-    [host] = laptop.boot(1)
+def test_a_bare_host_builds_releases_and_rebuilds(laptop: Laptop) -> None:
+    [host] = laptop.boot(1, BARE_SYSTEMD)
     laptop.init()
     laptop.skep("secret", "set", "token", text="hunter2")
     laptop.write("stacks/shop/compose.yaml", STACK)
     laptop.write("stacks/shop/.env", "FROM_ENV=file")
-    laptop.write("stacks/shop/extra/note", "note")
+    laptop.write("../shop/extra/note", "note")
     laptop.write("../shop/Dockerfile", DOCKERFILE)
     shutil.copy(str(shutil.which("busybox")), laptop.network.home / "shop")
+    commit(laptop.network.home / "shop")
     laptop.add_buildx()
 
     def tag() -> str:
@@ -69,8 +73,17 @@ def test_bake_builds_on_a_bare_host_and_only_a_new_image_is_deployed(laptop: Lap
     laptop.write("../shop/Dockerfile", "RUN exit 3", append=True)
     assert "the build failed" in laptop.install("--build", exits=1)
     laptop.write("../shop/Dockerfile", f"{DOCKERFILE}ENV NEW=1")
+    commit(laptop.network.home / "shop")
     assert "Commit builds.json" in laptop.skep("build", "shop")
     assert tag() != first[0] and container() == first[1]
     laptop.install()
     assert container() not in ("", first[1])
+
+    record = (laptop.folder / "builds.json").read_text()
+    laptop.wipe_hosts()
+    laptop.write("../shop/later.py", "")
+    assert "Check out commit" in laptop.install("--restore", exits=1)
+    (laptop.network.home / "shop/later.py").unlink()
+    laptop.install("--restore")
+    assert container() and (laptop.folder / "builds.json").read_text() == record
     assert "hunter2" not in laptop.screen and "--allow" not in laptop.screen

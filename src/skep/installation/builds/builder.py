@@ -240,7 +240,7 @@ class FolderBuilder:
         was_repeatable = old.commit and not old.dirty and old.keys == new.keys
         if due.kept or self._is_recorded_source(build, old, Source(self._folder.path, build)):
             return old
-        return old if was_repeatable and new.dirty else replace(new, tag=old.tag, time=old.time)
+        return old if was_repeatable and (new.dirty or not new.commit) else replace(new, tag=old.tag, time=old.time)
 
     def _save(self, records: Mapping[str, BuildRecord]) -> None:
         """Add to the record as it is now. The entries of other services stay, since a revert may need them."""
