@@ -3,6 +3,7 @@
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -49,11 +50,11 @@ class Project:
             raise RejectedError("the build failed")
         self.network.hosts[engine.name].images |= dict.fromkeys(images.values(), self.dockerfile.read_text())
 
-    async def install(self, *, again: bool = False, builder: str = "", needs_all: bool = True) -> str:
+    async def install(self, *, needs_all: bool = True, **options: Any) -> str:
         folder = self.secrets.folder
         builds = builds_of(read_stacks(folder, self.secrets))
         console = Terminal(is_confirmed=True)
-        subject = FolderBuilder(folder, builds, console, self.secrets.key.digest, builder=builder, again=again)
+        subject = FolderBuilder(folder, builds, console, self.secrets.key.digest, **options)
         hosts = self.network.hosts
         plan = await subject.plan([host.state for host in hosts.values()], hosts, needs_all=needs_all)
         if plan.builder:
@@ -113,6 +114,15 @@ async def test_a_lost_build_keeps_its_tag_only_with_its_own_source(project: Proj
     write(project.dockerfile, "two")
     assert "may migrate the data" in await project.install(again=True)
     assert project.record.tag != first.tag
+
+
+async def test_a_rebuild_without_the_record_takes_the_source_only_on_request(project: Project) -> None:
+    project.wipe()
+    (project.root / "prod/builds.json").unlink()
+    with pytest.raises(RefusedError, match=r"records no build of it.*--build"):
+        await project.install(restores=True)
+    await project.install(restores=True, again=True)
+    assert project.record.tag
 
 
 async def test_a_lost_build_is_not_repeated_with_other_keys_or_without_git(project: Project) -> None:

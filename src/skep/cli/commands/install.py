@@ -123,6 +123,7 @@ def _builder(
         secrets.key.digest,
         builder=leader.settings.builder,
         again=again,
+        restores=leader.rebuilder is not None,
         on_recorded=lambda: leader.take_stacks(read()),
     )
 

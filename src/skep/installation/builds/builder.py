@@ -40,6 +40,7 @@ class FolderBuilder:
     digest: a hash with the installation's key.
     builder: the setting of that name, or empty.
     again: also build the services that have a build.
+    restores: the install is a rebuild, whose data must not meet newer code unasked.
     on_recorded: called once the record has changed.
     """
 
@@ -52,6 +53,7 @@ class FolderBuilder:
         *,
         builder: str = "",
         again: bool = False,
+        restores: bool = False,
         on_recorded: Callable[[], None] = lambda: None,
     ) -> None:
         self._folder = folder
@@ -60,6 +62,7 @@ class FolderBuilder:
         self._digest = digest
         self._setting = builder
         self._again = again
+        self._restores = restores
         self._on_recorded = on_recorded
         self._due: list[_Due] = []
         self._address = ""
@@ -81,6 +84,11 @@ class FolderBuilder:
             if record and is_lost and self._is_recorded_source(build, record, source):
                 self._due.append(_Due(build, Origin(record.commit), record))
                 lines.append(f"{build.name}: build {record.tag} again from {_described(record)}, since no host has it")
+            elif record is None and self._restores and not self._again:
+                refusals.append(
+                    f"{build.name}: {BUILDS_FILE} records no build of it, and other code may migrate its data. "
+                    f"Restore that file, or add --build to take what is in {self._place(build)}"
+                )
             elif record is None or self._again:
                 self._due.append(_Due(build, source.origin()))
                 lines += self._new_lines(self._due[-1], is_lost=is_lost)
