@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.cli.install.source import ignore_warnings
 from skep.controller.repository.revisions import changes, shown_spec
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
@@ -15,6 +16,7 @@ from skep.specs.canonical import to_json
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 from tests.cli.shell import run_skep
+from tests.engines.git import commit
 from tests.installation.folders import contents, make_folder, use_home
 from tests.specs.compose.reading import container, web
 
@@ -80,6 +82,31 @@ def test_the_secret_is_listed_read_and_changed(secrets: Secrets) -> None:
     assert "pass --replace" in run_skep("secret", "encrypt-env", "shop").err
     assert "previous/shop@env/1.age" in run_skep("secret", "encrypt-env", "shop", "--replace").out
     assert "NEW=1" in container(read(secrets).stack)["Env"]
+
+
+@pytest.mark.parametrize("is_ignored", [False, True])
+def test_values_that_no_push_has_had_are_not_called_unchanged(secrets: Secrets, is_ignored: bool) -> None:
+    write("skep.toml", '[source]\nurl = "git@example.org:prod.git"\n')
+    write(".gitignore", ".env" if is_ignored else "")
+    commit(Path())
+    said = run_skep("secret", "encrypt-env", "shop").out
+    assert ("can change passwords" in said) == is_ignored
+    assert ("nothing restarts" in said) == ("git add secrets/shop@env.age" in said) == (not is_ignored)
+
+
+def test_a_secret_that_git_ignores_gets_a_warning(secrets: Secrets) -> None:
+    store(secrets, "A=1")
+    write(".gitignore", "*.age")
+    commit(Path())
+    [warning] = ignore_warnings(Path())
+    assert "secrets/shop@env.age" in warning
+
+
+def test_the_secret_is_removed_only_if_the_stack_has_a_plain_file(secrets: Secrets) -> None:
+    store(secrets, "A=1")
+    assert "would lose its variables" in run_skep("secret", "rm", "shop@env").err
+    PLAIN.touch()
+    assert run_skep("secret", "rm", "shop@env").code == 0
 
 
 def test_an_interrupted_encryption_can_be_repeated(secrets: Secrets) -> None:

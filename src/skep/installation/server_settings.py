@@ -130,6 +130,12 @@ def read_settings(folder: Folder, secrets: Secrets) -> FolderSettings:
     return _Reader(folder, secrets).read()
 
 
+def has_source(folder: Folder) -> bool:
+    """Whether skep.toml has a [source], even if other settings are wrong."""
+    document, _ = read_document(folder.settings_path, named=True)
+    return "source" in document
+
+
 class _Reader:
     """Reads skep.toml once, and collects all its faults.
 

@@ -3,12 +3,14 @@
 import codecs
 import os
 import select
+import shlex
 import sys
 import termios
 import tty
 
 from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, printing, say, show
+from skep.installation.checkout import is_tracked
 from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import STORE_KEY_BYTES, VALUE_BYTES_MAX, Secrets, previous_files, secret_names
 from skep.model.folder import ENV_FILE, ENV_SECRET, MARKER_FILE, STORE_KEY
@@ -90,9 +92,28 @@ def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
     if kept:
         say(f"The previous file is {display_path(kept)}. The next install or push deploys the changed values.")
     else:
-        say("All stacks keep their values, so nothing restarts.")
+        say(*_first_encryption_lines(secrets, stack))
     say(f"If {plain} was ever committed, git's history still has it: change its passwords.")
     _announce_format(folder, marker.format)
+
+
+def _first_encryption_lines(secrets: Secrets, stack: str) -> list[str]:
+    """Say whether the running stack keeps its values. A push has only those that git has."""
+    from skep.installation.server_settings import has_source  # noqa: PLC0415 - the reader of settings
+
+    folder = secrets.folder
+    plain = folder.stacks_path / stack / ENV_FILE
+    was_tracked = is_tracked(folder.path, plain)
+    effect = "All stacks keep their values, so nothing restarts."
+    if has_source(folder) and not was_tracked:
+        effect = (
+            f"Warning: the next push can change passwords, while a database keeps its old one: git does not list "
+            f"{display_path(plain)}, so pushes have deployed the stack without its values. Push to another branch "
+            "first, and read `skep source plan --branch NAME`."
+        )
+    secret = shlex.quote(display_path(secrets.path(stack + ENV_SECRET)))
+    addition = f"Run `git add {secret}`. A commit without it gives the variables their defaults."
+    return [effect, addition] if was_tracked else [effect]
 
 
 def _announce_format(folder: Folder, before: int) -> None:
@@ -143,8 +164,21 @@ def rm(name: str, path: str | None) -> None:
     """
     if name == STORE_KEY:
         raise CommandError(_PROTECTED)
-    kept = Secrets.unlock(Folder.open(path)).remove(name)
+    secrets = Secrets.unlock(Folder.open(path))
+    _require_plain_env(secrets, name)
+    kept = secrets.remove(name)
     say(f"Removed the secret {name}. Its file is now {display_path(kept)}.")
+
+
+def _require_plain_env(secrets: Secrets, name: str) -> None:
+    """Raise CommandError if the secret has a stack's only variables. Unlike other secrets, no install would miss it."""
+    stack = name.removesuffix(ENV_SECRET)
+    plain = secrets.folder.stacks_path / stack / ENV_FILE
+    if stack != name and name in secrets.names() and any(plain.parent.glob("*.y*ml")) and not plain.exists():
+        raise CommandError(
+            f"stack {stack} would lose its variables, and defaults would replace its passwords. First write "
+            f"{display_path(plain)}, which may be empty: `skep secret get {name}` prints the values"
+        )
 
 
 def _read_value(name: str, *, raw: bool) -> bytes:

@@ -6,9 +6,7 @@ and sends it once the leader has read a branch that agrees with the folder.
 """
 
 import json
-import os
 import posixpath
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -24,8 +22,9 @@ from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
 from skep.cli.source_tables import PATH, PLAN_S, short, state_text
 from skep.cli.tables import View
+from skep.installation.checkout import git_output
 from skep.model.errors import Fault
-from skep.model.folder import BUILDS_FILE, STACKS
+from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.model.json import object_at
 from skep.model.paths import PATH_LABEL
 from skep.model.source import SourceOptions, SourceState, SyncAction
@@ -60,14 +59,13 @@ def source_of(client: Client) -> View | None:
 
 def ignore_warnings(folder: Path, stacks: Sequence[FolderStack] = ()) -> list[str]:
     """Warn of the stacks' variables, overrides, builds and mounted files that git ignores, or if git cannot tell."""
-    patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml", BUILDS_FILE)
+    patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml", f":(glob){SECRETS}/*{ENV_SECRET}{SUFFIX}", BUILDS_FILE)
     mounted = (f":(literal){file}" for stack in stacks for file in _mounted_files(stack))
-    command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns, *mounted]
-    try:
-        done = subprocess.run(command, cwd=folder, capture_output=True, check=True, timeout=30)
-    except (OSError, subprocess.SubprocessError):
+    command = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--")
+    listed = git_output(folder, *command, *patterns, *mounted)
+    if listed is None:
         return [_UNCHECKED]
-    names = done.stdout.decode(errors="replace").split("\0")[:-1]
+    names = listed.split("\0")[:-1]
     return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in names]
 
 
@@ -80,13 +78,8 @@ def _mounted_files(stack: FolderStack) -> Iterator[str]:
 
 def converted_files(folder: Path, stacks: Sequence[FolderStack]) -> dict[str, list[str]]:
     """The configs and secrets whose line ends differ between the checkout and git, by stack. Empty without git."""
-    try:
-        done = subprocess.run(
-            ["git", "ls-files", "-z", "--eol"], cwd=folder, capture_output=True, check=True, timeout=30
-        )
-    except (OSError, subprocess.SubprocessError):
-        return {}
-    rows = (row.partition("\t") for row in os.fsdecode(done.stdout).split("\0"))
+    listed = git_output(folder, "ls-files", "-z", "--eol") or ""
+    rows = (row.partition("\t") for row in listed.split("\0"))
     converted = {file for ends, _, file in rows if ends.split()[:2] in (["i/lf", "w/crlf"], ["i/lf", "w/mixed"])}
     found: dict[str, list[str]] = {}
     for stack in stacks:

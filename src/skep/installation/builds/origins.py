@@ -1,20 +1,15 @@
 """Asks git which commit a build's source is at."""
 
 import os
-import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from skep.installation.builds.bake import local_path
+from skep.installation.checkout import git_output
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
 from skep.specs.compose.builds import ServiceBuild, is_path
-
-GIT_S = 60.0
-
-_SET_IN_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
-"""In a hook of the folder's repository, these would hide the repository of the source."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +66,4 @@ class Source:
 
     def _git(self, *arguments: str) -> str | None:
         """The output of git in the context, or None if it fails."""
-        if self._context is None:
-            return None
-        environment = {name: value for name, value in os.environ.items() if name not in _SET_IN_HOOKS}
-        try:
-            done = subprocess.run(
-                ["git", *arguments], cwd=self._context, env=environment, capture_output=True, check=True, timeout=GIT_S
-            )
-        except (OSError, subprocess.SubprocessError):
-            return None
-        return os.fsdecode(done.stdout)
+        return git_output(self._context, *arguments) if self._context else None

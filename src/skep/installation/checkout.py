@@ -1,0 +1,28 @@
+"""Asks the user's git about a folder on this machine."""
+
+import os
+import subprocess
+from pathlib import Path
+
+GIT_S = 60.0
+
+_SET_IN_HOOKS = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
+"""In a git hook, these would hide the repository of the folder that is asked about."""
+
+
+def git_output(folder: Path, *arguments: str) -> str | None:
+    """The output of git in a folder. None if it fails, as without git or outside of a repository."""
+    environment = {name: value for name, value in os.environ.items() if name not in _SET_IN_HOOKS}
+    try:
+        done = subprocess.run(
+            ["git", *arguments], cwd=folder, env=environment, capture_output=True, check=True, timeout=GIT_S
+        )
+    except (OSError, subprocess.SubprocessError):
+        return None
+    return os.fsdecode(done.stdout)
+
+
+def is_tracked(folder: Path, path: Path) -> bool | None:
+    """Whether git has a file of the folder in its index. None if git cannot tell."""
+    listed = git_output(folder, "ls-files", "--", f":(literal){path.relative_to(folder)}")
+    return None if listed is None else bool(listed)
