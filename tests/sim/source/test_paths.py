@@ -96,3 +96,11 @@ async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site
     await site.core.commands.apply(request(bound), BOB, adopt)
     await site.sleep(40)
     assert site.tasks() == tasks
+
+
+@scenario
+async def test_a_rollback_names_the_volume_that_it_leaves(site: Followed) -> None:
+    await site.install(shop("./old:/data"))
+    await site.by_hand(shop("./new:/data"))
+    done = await site.core.commands.rollback(shop().key, None, BOB)
+    assert done.stack and "no longer have the data of volume shop_path.new" in done.stack.notes[0]

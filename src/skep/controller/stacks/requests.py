@@ -474,9 +474,9 @@ def _faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
 
 
 def _path_notes(survey: StackSurvey) -> list[str]:
-    """Return the warnings about changed paths, and what each new path becomes. A rollback gets neither."""
+    """Return the warnings about changed paths, and what each new path becomes. A rollback is never held."""
     if survey.rollback:
-        return []
+        return [f"warning: {change.effect}. A rollback moves no data" for change in survey.path_changes()]
     warnings = (change.warning for change in survey.path_changes())
     return [*warnings, *path_notes(survey.spec.contents, data_request(survey).earlier)]
 
