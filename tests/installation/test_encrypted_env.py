@@ -160,6 +160,16 @@ def test_a_plain_password_gets_a_warning(secrets: Secrets, line: str, is_passwor
     assert messages(secrets) == ""
 
 
+@pytest.mark.parametrize("value", [PASSWORD, "hunter2"])
+def test_a_command_names_a_variable_that_the_shell_overrides(
+    secrets: Secrets, monkeypatch: pytest.MonkeyPatch, value: str
+) -> None:
+    encrypt_env(secrets, "shop", replace=False)
+    monkeypatch.setenv("DB_PASSWORD", value)
+    warnings = run_skep("stack", "render", "-c", FILE, "shop").err
+    assert ("`env -u DB_PASSWORD`" in warnings) == (value != PASSWORD) and value not in warnings
+
+
 def test_commands_read_the_secret_or_fail(secrets: Secrets, tmp_path: Path) -> None:
     write(FILE, web("environment: {A: '${DB_PASSWORD:-default}'}"))
     encrypt_env(secrets, "shop", replace=False)

@@ -136,6 +136,14 @@ def warn_about_passwords(entries: Iterable[Entry], file: str, report: Report) ->
         report.warn(next(iter(found.values())), message)
 
 
+def warn_about_overrides(entries: Iterable[Entry], environment: Mapping[str, str], report: Report) -> None:
+    """Warn of each variable of an installation's stack that a deploy by hand takes from the shell instead."""
+    for name, value, place in entries:
+        if value is not None and environment.get(name, value) != value:
+            advice = f"To use this value, as an install or a push does, put `env -u {name}` before the command"
+            report.warn(place, f"ignored: {name} has another value in your shell. {advice}")
+
+
 def check_literal_names(text: str, entries: Iterable[Entry], file: str, report: Report) -> None:
     """Refuse an encrypted `.env` in which the literal format takes a line of a value for a name, which plans show."""
     if file in report.encrypted.files:

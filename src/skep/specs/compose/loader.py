@@ -7,7 +7,13 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
 from skep.specs.compose import compose_key, schedules, sops
-from skep.specs.compose.env_files import differences, note_values, parse_dotenv, warn_about_passwords
+from skep.specs.compose.env_files import (
+    differences,
+    note_values,
+    parse_dotenv,
+    warn_about_overrides,
+    warn_about_passwords,
+)
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
@@ -128,6 +134,8 @@ class Loader:
         note_values(entries, file, self._report)
         if self._report.is_folder:
             warn_about_passwords(entries, file, self._report)
+        elif self._report.is_installed:
+            warn_about_overrides(entries, environment, self._report)
         if text and not self._report.as_compose:
             theirs = self._report.in_compose(Place(file), parse_dotenv, text, file, environment, before)
             for _, _, line in differences(entries, theirs):
