@@ -36,9 +36,15 @@ Properties:
   Instance: {Plugin: instance-ssh, Properties: {User: admin, Install: distribution}}
   Flavor: {Plugin: flavor-swarm, Properties: {Type: worker}}
 """
-CHOOSE_CONTAINERD = """mkdir -p /etc/docker
+CHOOSE_CONTAINERD = """
+[ ! -e /usr/bin/containerd ] || systemctl stop docker.socket docker containerd
+rm -rf /var/lib/containerd
+mkdir -p /etc/docker /var/lib/docker/store
+ln -s /var/lib/docker/store /var/lib/containerd
 echo '{"features": {"containerd-snapshotter": true}}' >/etc/docker/daemon.json
-systemctl try-restart docker || true"""
+[ ! -e /usr/bin/containerd ] || systemctl start docker
+"""
+"""The store goes on Docker's disk, because layers cannot be mounted from the host's root, which is an overlay."""
 
 
 @dataclass(frozen=True)
@@ -126,6 +132,7 @@ def prepare(shop: Shop) -> None:
     bucket_key = f"[default]\naws_access_key_id = {S3_USER}\naws_secret_access_key = {S3_KEY}\n"
     laptop.skep("secret", "set", "backup-s3", text=bucket_key)
     shutil.copytree(FILES / "own-code" / "stack", laptop.folder / "stacks" / "shop")
+    laptop.write("stacks/shop/ca.pem", shop.outside.root)
     laptop.write("stacks/shop/.env", f'DB_PASSWORD="{SECRET_PREFIX}database" # production\n')
     laptop.skep("secret", "encrypt-env", "shop")
 

@@ -7,7 +7,7 @@ services:
     volumes: [./uploads:/uploads, ./app.ini:/etc/app.ini]
     environment: {DB_PASSWORD: "${DB_PASSWORD}"}
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == host2]}}
-    x-skep: {domain: shop.example.test, port: 8080}
+    x-skep: {domain: shop.example.test, port: 8080, ca_file: ca.pem}
 
   worker:  # it shows that each node can run its copy
     build: ../../../shop
