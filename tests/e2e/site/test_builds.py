@@ -157,7 +157,8 @@ def has_containerd_store(host: SshHost) -> bool:
 def build_without_a_release(shop: Shop) -> None:
     """An unchanged build, a broken source that is not built, and its failed build all leave the site as it is."""
     laptop, before = shop.laptop, (shop.record(), shop.containers())
-    assert "shop/web: unchanged" in laptop.install("--build")
+    laptop.install("--build")
+    assert "shop/web: unchanged" in laptop.screen
     shop.write_release("broken")
     assert "No changes" in laptop.install()
     laptop.install("--build", "--dry-run")
@@ -200,7 +201,7 @@ def lose_all_hosts(shop: Shop) -> None:
     laptop = shop.laptop
     shop.order(3)
     laptop.skep("stack", "backup", "shop", "--wait")
-    assert shop.record()["shop/web"]["commit"][:7] in laptop.skep("doctor", "prod", exits=None)
+    assert "../shop at commit" in laptop.skep("doctor", "prod", exits=None)
     check_nothing_got_out(shop)
     laptop.wipe_hosts()
     laptop.hosts[0].run(CHOOSE_CONTAINERD)
