@@ -51,6 +51,7 @@ class Laptop:
 
     def wipe_hosts(self) -> None:
         """All lose power at once, and return with empty disks. They keep their addresses and host keys."""
+        self.network.image(WITH_SYSTEMD)  # before the threads, which would each make it
         with ThreadPoolExecutor(len(self.hosts)) as threads:
             list(threads.map(SshHost.stop, self.hosts))
             for disk in self.network.folder.glob("disk-*"):  # they take memory
