@@ -96,7 +96,7 @@ def test_the_stored_names_never_change(path: str, key: str) -> None:
         ("../../data:/x", "../../data becomes volume shop_path.data-"),
         ("./app.ini:/x:ro", "./app.ini becomes config shop_path.app-ini-"),
         ({"type": "bind", "source": "./app.ini", "target": "/x"}, "./app.ini becomes config "),
-        ("./linked:/x", "./linked becomes config shop_path.linked, and is read-only now"),
+        ("./linked:/x", "./linked becomes config shop_path.linked, which is read-only"),
         ("../../shared/a.conf:/x", "../../shared/a.conf becomes config "),
         ("../../secrets/key.age:/x", "../../secrets/key.age becomes secret "),
     ],

@@ -107,6 +107,11 @@ def test_an_image_that_could_not_be_had_is_told_with_its_engine_once() -> None:
     assert explain_note(note) == f"{socket}: could not pull image web:9: manifest unknown"
 
 
+def test_a_build_that_a_node_lacks_is_no_failed_pull() -> None:
+    error = "No such image: 127.0.0.2:0/shop/web:one"
+    assert explain_note(Note(NoteKind.IMAGE_PULL_FAILED, "", error)) == f"a node has no copy of the build yet: {error}"
+
+
 @pytest.mark.parametrize("phase", Phase)
 def test_every_phase_of_an_entry_has_words(phase: Phase) -> None:
     text = explain_entry(Kind.GROUP, Entry("r", A.DRAIN, R.SURPLUS, 1, None, "m1", phase=phase))

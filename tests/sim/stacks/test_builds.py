@@ -254,7 +254,7 @@ async def test_doctor_lists_the_source_of_a_build(site: Site) -> None:
     await site.release(ONE)
     await site.core.builds.announce("prod", {ONE: ("../shop", "a" * 40)})
     [gap] = (await site.core.doctor.examine("prod")).gaps
-    assert str(gap) == f"source build shop/web:one of shop_web: it is built from ../shop at commit {'a' * 12}"
+    assert str(gap) == f"source build shop/web:one of shop_web: the running build is from ../shop at commit {'a' * 12}"
 
 
 @story

@@ -45,7 +45,9 @@ def _gap_lines(gaps: list[View]) -> list[str]:
     sources = [gap for gap in gaps if gap["kind"] == "source"]
     return [
         *_gap_table("After the loss of all hosts, this will not come back:", lost),
-        *_gap_table("A rebuild needs `docker buildx`, and these sources:", sources),
+        *_gap_table(
+            "A rebuild needs `docker buildx`, and these sources at the commits that builds.json records:", sources
+        ),
     ]
 
 

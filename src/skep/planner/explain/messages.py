@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+from skep.model.builds import BUILD_PREFIX
 from skep.model.nodes import is_node_label
 from skep.model.phrases import (
     CHANGE_OR_RETRY,
@@ -219,6 +220,8 @@ def explain_note(note: Note, name: str = "", stack: str = "") -> str:
         return note.detail
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
     text = _STACK_RELEASE_FAILED if stack and note.kind is NoteKind.REVISION_FAILED else _NOTES[note.kind]
+    if note.kind is NoteKind.IMAGE_PULL_FAILED and BUILD_PREFIX in note.detail:
+        text = "a node has no copy of the build yet"
     return ": ".join(part for part in (subject, text, note.detail) if part)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet
+from skep.model.builds import readable
 from skep.model.durations import age_text, time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
@@ -338,7 +339,8 @@ def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
     for workload in services_of(fill.stack, findings.workloads).values():
         image = fill.backup.images.get(workload.name, workload.image)
         if image != workload.image and not is_of_tag(image, workload.image):
-            yield f"{workload.name} ran {image.partition('@')[0]} at the backup, and starts with {workload.image}"
+            before = readable(image.partition("@")[0])
+            yield f"{workload.name} ran {before} at the backup, and starts with {readable(workload.image)}"
 
 
 def kept_lines(findings: RebuildFacts) -> Iterator[str]:

@@ -66,7 +66,7 @@ def sources(workloads: Sequence[WorkloadSpec], known: Mapping[str, KnownBuild]) 
     for build in sorted({workload.image for workload in workloads if is_build(workload.image)}):
         facts = known.get(build, KnownBuild(0.0))
         commit = f"commit {facts.commit[:12]}" if facts.commit else "the commit that builds.json records"
-        detail = f"it is built from {facts.source or 'its context'} at {commit}"
+        detail = f"the running build is from {facts.source or 'its context'} at {commit}"
         users = tuple(sorted(workload.name for workload in workloads if workload.image == build))
         found.append(Gap(GapKind.SOURCE, readable(build), detail, "keep that source outside the cluster", users))
     return tuple(found)

@@ -47,7 +47,7 @@ def _described_files(contents: StackContents) -> Iterator[str]:
     for kind, objects in (("config", contents.configs), ("secret", contents.secrets)):
         for data in objects:
             if path := object_at(data.body, "Labels").get(PATH_LABEL):
-                yield f"{path} becomes {kind} {data.name}, and is read-only now"
+                yield f"{path} becomes {kind} {data.name}, which is read-only"
 
 
 @dataclass(frozen=True, slots=True)
