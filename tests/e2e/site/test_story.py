@@ -14,7 +14,7 @@ from tests.e2e.site.installation import Site
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host_systems import WITH_SYSTEMD
 
-pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.ci]
+pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
 OFFER_UPGRADE = r"""
 mkdir -p /srv/updates/tree/DEBIAN
@@ -34,6 +34,7 @@ echo 'deb [trusted=yes] file:/srv/updates ./' >/etc/apt/sources.list.d/updates.l
 """Installs a package, and has apt offer a version that asks for a reboot."""
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(1800)
 def test_a_site_is_released_patched_and_restored(site: Site) -> None:
     """The uploads begin in the stack's set, and get a policy of their own with the first release."""
@@ -56,18 +57,34 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
         # A rollback leaves the data as it is, and says so until the backup by hand has accepted that.
         assert {problem["reason"] for problem in site.internet.told("problems")} <= {"DataNotRolledBack"}
         assert site.internet.open_problems() == set()
-        site.internet.heartbeats.requests.clear()
+        assert site.internet.heartbeats.requests
 
         with phase("site: lose a host and restore"), customers.expecting(down={"db", "uploads"}):
             lose_data_host(site)
             since_backup = customers.acknowledged() - backed_up
             restore(site, customers)
-        with phase("site: rebuild the host"), customers.expecting(down=set()):
-            rebuild_data_host(site)
         assert customers.acknowledged() - since_backup <= customers.stored()
     deploys = [event["reason"] for event in site.internet.told("events") if event["key"] == "stack/shop"]
     assert deploys == ["Deployed"] * 6
-    assert site.internet.heartbeats.requests
+    site.check_logs()
+
+
+@pytest.mark.timeout(1800)
+def test_the_lost_host_of_a_restored_site_is_rebuilt(site: Site) -> None:
+    site = replace(site, has_sets=True)
+    site.deploy("1")
+    with visiting(site) as customers:
+        customers.await_served("1")
+        backed_up = back_up(site, customers)
+        eventually(lambda: site.laptop.call("skep", "stack", "wait", "shop", "drill").returncode, 0, poll_s=3)
+        lose_data_host(site)
+        since_backup = customers.acknowledged() - backed_up
+        restore(site, customers)
+        site.internet.heartbeats.requests.clear()
+        with phase("site: rebuild the host"), customers.expecting(down=set()):
+            rebuild_data_host(site)
+        assert customers.acknowledged() - since_backup <= customers.stored()
+    eventually(lambda: bool(site.internet.heartbeats.requests), True)
     site.check_logs()
 
 
