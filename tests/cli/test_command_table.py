@@ -11,12 +11,14 @@ from skep.cli.command_table import COMMANDS, CONNECTION, SECTIONS
 from skep.cli.parameters import Command
 
 CLIENT_OPTIONS = {one.name for one in CONNECTION}
+REPLACEABLE = {"wait": ["web"], "init": ["prod", "admin@192.0.2.11"]}
+"""Arguments that are required unless an option replaces them."""
 
 
 @pytest.mark.parametrize("row", COMMANDS, ids=lambda row: row.name)
 def test_every_function_takes_the_values_of_its_row(row: Command) -> None:
     words = [word for one in row.parameters if one.required for word in _words(one)]
-    found, values = parser.read([*row.path, *(words or ["web"] * (row.name == "wait"))])
+    found, values = parser.read([*row.path, *(words or REPLACEABLE.get(row.name, ()))])
     own = {name: value for name, value in values.items() if not row.client or name not in CLIENT_OPTIONS}
     signature(row.load()).bind(*["client"] * row.client, **row.fixed, **own)
     assert found is row
