@@ -49,6 +49,7 @@ services:
       - {email_flag}
       - --certificatesResolvers.letsencrypt.acme.storage=/certificates/acme.json
       - --certificatesResolvers.letsencrypt.acme.httpChallenge.entryPoint=challenges
+      - --certificatesResolvers.letsencrypt.acme.httpChallenge.delay=5s  # until the other proxies know a new one
       - --certificatesResolvers.letsencrypt.acme.keyType=EC256
       - --serversTransport.forwardingTimeouts.dialTimeout=1s  # then a retry leaves a dead host's replica
       - --providers.swarm.exposedByDefault=false

@@ -96,6 +96,7 @@ def rebuild(site: Site) -> None:
     site.spare_host.trust()
     site.laptop.install()
     assert len(builds(site)) == 1
+    eventually(lambda: "answers through 3 of 3 proxies" in site.laptop.skep("status"), True, poll_s=3)
     site.spare_host.run("skep leader take")
     site.laptop.skep("doctor", "prod")
     site.laptop.skep("exec", "shop_db", "--", "true")
