@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from skep.cli.dead_domains import dead_domain_lines
+from skep.cli.errors import CommandError
 
 
 def url(state: str) -> dict[str, str]:
@@ -19,3 +20,12 @@ def test_only_a_domain_that_still_fails_is_told(last: str, fresh: str, is_told: 
     answers = {"/v1/status": {"workloads": [{"url": url(last)}, {}]}, "/v1/urls?service=shop_web": [url(fresh)]}
     client: Any = SimpleNamespace(get=answers.__getitem__)
     assert ("  shop.test  does not answer: silence" in dead_domain_lines(client)) is is_told
+
+
+def test_a_failed_check_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+    def get(route: str) -> None:
+        raise CommandError("no server leads")
+
+    client: Any = SimpleNamespace(get=get)
+    assert dead_domain_lines(client) == []
+    assert "could not check whether the domains answer: no server leads" in capsys.readouterr().err
