@@ -189,6 +189,9 @@ def _end(folder: Path, process: "subprocess.Popen[bytes]") -> None:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
+    # The name server is in the engine's process group. By itself, it would end a second later, perhaps after the tests.
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
     unmount_below(folder)
     shutil.rmtree(folder)
 
