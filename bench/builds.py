@@ -9,7 +9,6 @@ The memory is the highest peak of any server's resident set: after these release
 1 GB more. Exits 1 when a limit is missed.
 """
 
-import argparse
 import contextlib
 import http.client
 import os
@@ -21,14 +20,14 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from tests.e2e.laptop import Laptop, laptop
-from tests.engines.host import host_engine
+from tests.e2e.laptop import Laptop
 from tests.engines.ssh_hosts import SshHost
 
+from bench import site
 from bench.install import HOSTS
 from bench.lab import MeasurementError, timed, until
 from bench.rebuild import peak_mb
-from bench.table import Row, told
+from bench.table import Row
 from skep.docker.node_image import Entry, example_entries
 
 ROUNDS, BASE_MB, LARGE_MB = 5, 100, 1000
@@ -142,22 +141,5 @@ def measure(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
     ]
 
 
-def main() -> int:
-    """Measure, and say whether the limits hold. The commands' output goes to standard error."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rounds", nargs="?", type=int, default=ROUNDS)
-    parser.add_argument("--megabytes", type=int, default=LARGE_MB)
-    options = parser.parse_args()
-    with (
-        contextlib.redirect_stdout(sys.stderr),
-        host_engine() as engine,
-        laptop(engine, disk_size="8g") as computer,
-        computer.explaining_failures(),
-    ):
-        rows = measure(computer, options.rounds, options.megabytes)
-    print(told(rows))
-    return 0 if all(row.held for row in rows) else 1
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(site.main(__doc__, measure, ROUNDS, megabytes=LARGE_MB))

@@ -9,8 +9,6 @@ The memory is the highest peak of any server's resident set: after a backup and 
 all data, and after each rebuild. Exits 1 when a limit is missed.
 """
 
-import argparse
-import contextlib
 import json
 import statistics
 import sys
@@ -19,15 +17,15 @@ from functools import partial
 from pathlib import Path
 
 from ruamel.yaml import YAML
-from tests.e2e.laptop import Laptop, laptop
+from tests.e2e.laptop import Laptop
 from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, internet
-from tests.engines.host import host_engine
 from tests.engines.restic import PASSWORD
 from tests.engines.ssh_hosts import SshHost
 
+from bench import site
 from bench.install import HOSTS, memory_mb
 from bench.lab import timed
-from bench.table import Row, told
+from bench.table import Row
 from skep.model.restic import HELPER_IMAGE
 
 ROUNDS, LITTLE_MB, DATA_MB = 3, 2, 1000
@@ -115,7 +113,7 @@ def restore(path: str, volume: str) -> str:
     return f"{restic} restore latest:{path} --path {path} --no-lock --target /target"
 
 
-def measure(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
+def compare(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
     """The two sides take turns."""
     set_up(computer)
     little_mb, much_mb = (grow_and_back_up(computer, size) for size in (LITTLE_MB, megabytes - LITTLE_MB))
@@ -137,23 +135,11 @@ def measure(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
     ]
 
 
-def main() -> int:
-    """Measure, and say whether the limits hold. The commands' output goes to standard error."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rounds", nargs="?", type=int, default=ROUNDS)
-    parser.add_argument("--megabytes", type=int, default=DATA_MB)
-    options = parser.parse_args()
-    with (
-        contextlib.redirect_stdout(sys.stderr),
-        host_engine() as engine,
-        laptop(engine, disk_size="8g") as computer,
-        internet(computer.network),
-        computer.explaining_failures(),
-    ):
-        rows = measure(computer, options.rounds, options.megabytes)
-    print(told(rows))
-    return 0 if all(row.held for row in rows) else 1
+def measure(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
+    """Compare both sides while S3 runs."""
+    with internet(computer.network):
+        return compare(computer, rounds, megabytes)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(site.main(__doc__, measure, ROUNDS, megabytes=DATA_MB))
