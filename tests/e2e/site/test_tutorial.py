@@ -1,27 +1,36 @@
-"""docs/tutorial.md, with the commands and files of the page, on hosts without Docker and Python."""
+"""docs/tutorial.md, with the commands, files and output of the page, on hosts without Docker and Python."""
 
 import base64
 import json
+import os
 import re
 import shlex
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
+from tests.e2e.site.pages import DOCS, Command, Edit, File, Step, section, steps
 from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines import debian, restic
 from tests.engines.host import program_entries
 from tests.engines.host_systems import BARE_SYSTEMD
+from tests.engines.ssh_hosts import SshHost
 
-PAGE = (Path(__file__).parents[3] / "docs" / "tutorial.md").read_text()
-BLOCK = re.compile(r"^```\w+ ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-SETUP, BACKUP, REHEARSAL = map(BLOCK.findall, re.split(r"## 7\. |## Rehearse ", PAGE))
-"""The path and text of each file. Commands have no path."""
-DAILY_WORK = re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)
+PAGE = (DOCS / "tutorial.md").read_text()
+TO_HTTPS, TO_BACKUP, LOST_HOST, REHEARSAL = map(steps, re.split(r"## 5\. |## If a host |## Rehearse ", PAGE))
+DAILY_WORK = [Command(line) for line in re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)]
+REPLACEMENT = re.findall(r"^ {7}(\S.*)$", section("recover.md", "Replace a lost host"), re.MULTILINE)
+"""The commands to which the page links."""
+STACK = "stacks/feeds/compose.yaml"
+WITHOUT_IPVS = "deploy: {endpoint_mode: dnsrr}"
+"""The page's line for each service on a kernel without IPVS, which the machine of a test may have."""
 IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/dev/null", "--command")
+QUESTIONS = (b"[y/N] ", b"[fingerprint])? ")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
 DEPLOY_TOLD_S = 300
@@ -30,10 +39,110 @@ OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
 """A host trusts these once skep has installed the package ca-certificates."""
 
 
-def test_the_tutorial_needs_only_skep_and_nine_commands() -> None:
-    commands = [part for path, text in SETUP + BACKUP if not path for part in re.split(r"[\n;|&]+", text.strip())]
-    assert len(commands) == 9
-    assert {command.split()[0] for command in commands} == {"skep", "cd"}
+def test_the_tutorial_needs_only_skep_and_as_many_commands_as_it_says() -> None:
+    commands = [[step.line for step in part if isinstance(step, Command)] for part in (TO_HTTPS, TO_BACKUP)]
+    assert list(map(len, commands)) == [4, 5]
+    assert [line for part in commands for line in part if not re.fullmatch(r"(skep|cd) [^;|&]+", line)] == []
+
+
+def test_the_tutorials_edit_fits_its_short_stack() -> None:
+    [stack] = [step.text for step in TO_HTTPS if isinstance(step, File) and step.path == STACK]
+    [edit] = [step for step in TO_BACKUP if isinstance(step, Edit)]
+    assert len([line for line in stack.splitlines() if line]) <= 20
+    assert "backup: offsite" in edit.apply(stack)
+    assert f"`{WITHOUT_IPVS}`" in PAGE
+
+
+@pytest.mark.parametrize(
+    ("output", "missing"),
+    [
+        ("first\n 12.5s set 0b5b61cf is on host1\r\nDone: all of it", []),
+        (" 12.5s set 0b5b61cf was on host1\nDone: all of it", ["  3.0s set c3a7c4ce is on host2"]),
+        ("Done: all of it\n 12.5s set 0b5b61cf is on host1", ["Done: …"]),
+    ],
+)
+def test_shown_output_may_differ_only_in_what_varies(output: str, missing: list[str]) -> None:
+    assert Command("skep", ("  3.0s set c3a7c4ce is on host2", "Done: …")).missing_from(output) == missing
+
+
+@dataclass
+class Reader:
+    """A user who follows the page, with addresses and passwords of their own."""
+
+    laptop: Laptop
+    outside: Internet
+    missing: list[tuple[str, str]] = field(default_factory=list)
+    """Each line that the page shows and its command has not printed, with that command."""
+
+    def follow(self, page: Sequence[Step]) -> None:
+        for step in page:
+            if isinstance(step, Command):
+                output = self.run(self._with_own_values(step.line))
+                as_on_page = output.replace(S3_URL, "https://s3.example.org").replace("example.test", "example.org")
+                self.missing += [(step.line, line) for line in step.missing_from(as_on_page)]
+            elif isinstance(step, Edit):
+                self.laptop.write(step.path, step.apply((self.laptop.folder / step.path).read_text()))
+            else:
+                self._write(step.path, self._with_own_values(step.text))
+
+    def run(self, command: str) -> str:
+        """Type the command, and answer its questions. Returns its output."""
+        if command.startswith("cd "):
+            self.laptop.folder_name = Path(command.split()[1]).name
+            return ""
+        secrets = {
+            "skep secret set alerts": self.outside.alerts.url,
+            "skep secret set backup-password": restic.PASSWORD,
+        }
+        if command in secrets:
+            return self.laptop.skep(*command.split()[1:], text=secrets[command])
+        code, output = self._run_in_terminal(command)
+        assert code == 0 or command == "skep status", f"`{command}` has exit code {code}:\n{output}"
+        return output
+
+    def _run_in_terminal(self, command: str) -> tuple[int, str]:
+        """ssh discards input that comes before its question, so each answer waits for that."""
+        began_s = time.monotonic()
+        screen = b""
+        with self.laptop.start(*IN_TERMINAL, command) as process:
+            assert process.stdin
+            assert process.stdout
+            try:
+                while chunk := os.read(process.stdout.fileno(), 65536):
+                    screen += chunk
+                    if screen.endswith(QUESTIONS):
+                        print("yes", file=process.stdin, flush=True)
+                code = process.wait(WITHIN_S)
+            finally:
+                process.kill()
+                output = screen.decode().replace("\r\n", "\n")
+                print(f"$ {command}    # {time.monotonic() - began_s:.0f} s\n{output}", flush=True)
+        self.laptop.screen += output
+        return code, output
+
+    def _write(self, path: str, text: str) -> None:
+        if path == STACK:
+            text = re.sub(r"^  (web|db):\n", rf"\g<0>    {WITHOUT_IPVS}\n", text, flags=re.MULTILINE)
+        if path.startswith("~/"):
+            (self.laptop.network.home / path[2:]).write_text(text)
+        else:
+            self.laptop.write(path, text, append=(self.laptop.folder / path).exists())
+
+    def _with_own_values(self, text: str) -> str:
+        values = {
+            "192.0.2.21": self.laptop.hosts[-1].address,
+            "192.0.2": self.laptop.network.subnet,
+            "https://s3.example.org": S3_URL,
+            "example.org": "example.test",
+            "YOUR_EMAIL": "ops@example.test",
+            "KEY_ID": S3_USER,
+            "SECRET_KEY": S3_KEY,
+            "FIRST_PASSWORD": f"{SECRET_PREFIX}database",
+            "SECOND_PASSWORD": PASSWORD,
+        }
+        for example, value in values.items():
+            text = text.replace(example, value)
+        return text
 
 
 @pytest.fixture
@@ -42,7 +151,7 @@ def outside(laptop: Laptop) -> Iterator[Internet]:
         publish_miniflux(outside)
         laptop.variables["no_proxy"] = DOMAIN
         for host in laptop.boot(4, BARE_SYSTEMD):
-            host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
+            trust_authority(host, outside)
         outside.point(DOMAIN, laptop.hosts[0].address)
         yield outside
 
@@ -50,37 +159,76 @@ def outside(laptop: Laptop) -> Iterator[Internet]:
 @pytest.mark.docker
 @pytest.mark.alone
 @pytest.mark.timeout(1800)
-def test_the_tutorial_leads_to_a_site_and_its_rehearsal(laptop: Laptop, outside: Internet) -> None:
+def test_the_tutorial_leads_to_a_site_that_outlives_its_hosts(laptop: Laptop, outside: Internet) -> None:
+    reader = Reader(laptop, outside)
     with laptop.explaining_failures():
-        with phase("tutorial"):
-            follow(SETUP, laptop, outside)
-            eventually(lambda: categories(outside), {"All"})
-            assert outside.ask(DOMAIN, "POST", "/v1/categories", b'{"title": "Bees"}', Authorization=LOGIN)[0] == 201
-            follow(BACKUP, laptop, outside)
-        assert DOMAIN in laptop.skep("status")
+        with phase("tutorial: to HTTPS"):
+            reader.follow(TO_HTTPS)
+            assert categories(outside) == {"All"}
+        add_category(outside, "Bees")
+        with phase("tutorial: alerts and backups"):
+            reader.follow(TO_BACKUP)
         assert DAILY_WORK
-        for command in DAILY_WORK:
-            run(command, laptop, outside)
-        eventually(lambda: told_of_feeds(outside), ["Deployed"], within_s=DEPLOY_TOLD_S + WITHIN_S)
+        reader.follow(DAILY_WORK)
+        eventually(lambda: "Deployed" in told_of_feeds(outside), True, within_s=DEPLOY_TOLD_S + WITHIN_S)
+        assert outside.told("problems") == []
+        with phase("tutorial: a lost host"):
+            replace_data_host(reader)
         with phase("tutorial: the rehearsal"):
-            rehearse(laptop, outside)
-    told = {(m["rehearsal"], problem["reason"]) for m in outside.alerts.accepted() for problem in m["problems"]}
-    assert told == {(True, "SitePaused")}
+            rehearse(reader)
+    assert reader.missing == []
     committed = b"".join(file.read_bytes() for file in laptop.folder.rglob("*") if file.is_file())
     assert SECRET_PREFIX not in laptop.screen + laptop.server_logs() + committed.decode(errors="replace")
 
 
-def rehearse(laptop: Laptop, outside: Internet) -> None:
+def replace_data_host(reader: Reader) -> None:
+    """The rows of the last backup answer again, and the site ends with three managers and no problem."""
+    outside = reader.outside
+    hosts = reader.laptop.hosts[:3]
+    [lost] = [host for host in hosts if "feeds_data" in host.docker("volume", "ls", "--quiet").split()]
+    survivor = next(host for host in hosts if host is not lost)
+    add_category(outside, "After the backup")
+    lost.stop()
+    eventually(lambda: {(lost.name, "HostDown"), ("feeds_db", "WaitingForVolume")} - outside.open_problems(), set())
+    reader.follow(LOST_HOST)
+
+    restore, *rejoin = REPLACEMENT
+    advised = re.search(restore.replace("NODE", r"\w+"), reader.laptop.screen)
+    assert advised, f"`skep status` has not given `{restore}`"
+    reader.run(advised[0])
+    if outside.addresses[DOMAIN] == [lost.address]:
+        outside.point(DOMAIN, survivor.address)
+    eventually(lambda: categories(outside), {"All", "Bees"})
+
+    lost.rebuild(BARE_SYSTEMD, new_host_key=True)
+    trust_authority(lost, outside)
+    for command in rejoin:
+        reader.run(command.replace("192.0.2.13", lost.address))
+    nodes = survivor.docker("node", "ls", "--format={{.Status}} {{if .ManagerStatus}}manager{{end}}")
+    assert nodes.splitlines() == ["Ready manager"] * 3
+    eventually(outside.open_problems, set())
+    assert outside.certificate(DOMAIN, lost.address)
+    assert categories(outside) == {"All", "Bees"}
+
+
+def rehearse(reader: Reader) -> None:
     """The spare host gets the data, and the real site stays as it is."""
-    follow(REHEARSAL, laptop, outside)
+    laptop = reader.laptop
+    outside = reader.outside
+    earlier = len(outside.alerts.accepted())
+    reader.follow(REHEARSAL)
     assert categories(outside) == {"All", "Bees"}
     to_spare_host = ("--insecure", "--resolve", f"{DOMAIN}:443:{laptop.hosts[-1].address}")
     restored = laptop.call("curl", *to_spare_host, "-H", f"Authorization: {LOGIN}", f"https://{DOMAIN}/v1/categories")
     assert {category["title"] for category in json.loads(restored.stdout)} == {"All", "Bees"}
     eventually(outside.open_problems, {("skep", "SitePaused")})
-    run("cd ../prod", laptop, outside)
+    reader.run("cd ../prod")
     assert "No changes" in laptop.install()
     assert "not paused" in laptop.skep("resume", "--dry-run")
+    messages = outside.alerts.accepted()[earlier:]
+    assert {(m["rehearsal"], problem["reason"]) for m in messages for problem in m["problems"]} == {
+        (True, "SitePaused")
+    }
 
 
 def told_of_feeds(outside: Internet) -> list[str]:
@@ -94,46 +242,13 @@ def publish_miniflux(outside: Internet) -> None:
     outside.publish(outside.network.engine.import_image("miniflux/miniflux:2.2.6", entries, *settings))
 
 
-def follow(blocks: list[tuple[str, str]], laptop: Laptop, outside: Internet) -> None:
-    for path, example in blocks:
-        text = with_own_values(example, laptop)
-        if path.startswith("~/"):
-            (laptop.network.home / path[2:]).write_text(text)
-        elif path:
-            laptop.write(path, text, append=(laptop.folder / path).exists())
-        else:
-            for command in text.splitlines():
-                run(command, laptop, outside)
+def trust_authority(host: SshHost, outside: Internet) -> None:
+    host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
 
 
-def with_own_values(text: str, laptop: Laptop) -> str:
-    values = {
-        "192.0.2.21": laptop.hosts[-1].address,
-        "192.0.2": laptop.network.subnet,
-        "https://s3.example.org": S3_URL,
-        "example.org": "example.test",
-        "YOUR_EMAIL": "ops@example.test",
-        "KEY_ID": S3_USER,
-        "SECRET_KEY": S3_KEY,
-        "FIRST_PASSWORD": f"{SECRET_PREFIX}database",
-        "SECOND_PASSWORD": PASSWORD,
-    }
-    for example, value in values.items():
-        text = text.replace(example, value)
-    return text
-
-
-def run(command: str, laptop: Laptop, outside: Internet) -> None:
-    """Type the command, and answer its question."""
-    if command.startswith("cd "):
-        laptop.folder_name = Path(command.split()[1]).name
-        return
-    answers = {"skep secret set alerts": outside.alerts.url, "skep secret set backup-password": restic.PASSWORD}
-    if questions := {"skep install": 1, "skep install --restore": 2}.get(command):
-        done = laptop.call(*IN_TERMINAL, command, text="yes\n" * questions)
-    else:
-        done = laptop.call("sh", "-c", command, text=answers.get(command, ""))
-    assert done.returncode == 0, done
+def add_category(outside: Internet, title: str) -> None:
+    body = json.dumps({"title": title}).encode()
+    assert outside.ask(DOMAIN, "POST", "/v1/categories", body, Authorization=LOGIN)[0] == 201
 
 
 def categories(outside: Internet) -> set[str]:
