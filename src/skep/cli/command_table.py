@@ -150,6 +150,7 @@ EXEC = (
     ),
 )
 
+CLUSTER = argument("name", metavar="[CLUSTER]", completes="cluster", required=False)
 NODE = argument("name", metavar="NODE", completes="node")
 NODE_CLUSTER = option(
     "cluster", "--cluster", metavar="NAME", default="", completes="cluster", help="Look only in this cluster."
@@ -465,7 +466,7 @@ def _maintain_command() -> Command:
 
     reboots = click.Choice(("never", "if-required", "always"))
     parameters = (
-        argument("name", metavar="CLUSTER", completes="cluster"),
+        CLUSTER,
         option("run", "--run", metavar="COMMAND", help="Command for root's shell on each host."),
         click.Option(["--reboot", "reboot"], type=reboots, help="When to reboot a host. [default: never]"),
         nodes("nodes", "--node", "Maintain only this node. May be repeated."),
@@ -702,16 +703,14 @@ COMMANDS = (
         "clean:clean",
         [argument("name", metavar="NAME", completes="cluster"), DRY_RUN, WHY_FOR_EVENT, OUTPUT],
     ),
-    Command("cluster export", "clusters:cluster_export", [argument("name", metavar="NAME", completes="cluster")]),
-    Command(
-        "cluster describe", "clusters:cluster_describe", [argument("name", metavar="NAME", completes="cluster"), OUTPUT]
-    ),
-    Command("doctor", "doctor:doctor", [argument("name", metavar="CLUSTER", completes="cluster"), OUTPUT]),
+    Command("cluster export", "clusters:cluster_export", [CLUSTER]),
+    Command("cluster describe", "clusters:cluster_describe", [CLUSTER, OUTPUT]),
+    Command("doctor", "doctor:doctor", [CLUSTER, OUTPUT]),
     Command(
         "recover",
         "clusters:recover",
         [
-            argument("name", metavar="[CLUSTER]", completes="cluster", required=False),
+            CLUSTER,
             SURVIVOR,
             DRY_RUN,
             CONFIRMED,

@@ -6,6 +6,7 @@ from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.only_cluster import named_or_only
 from skep.cli.output import Table, emit, plain, say, show
 from skep.cli.tables import View, engines
 from skep.model.errors import did_you_mean
@@ -26,13 +27,16 @@ def cluster_ls(client: Client, form: str) -> None:
     emit(views, form, lambda: show(clusters(views, _nodes(client)["nodes"]), nothing))
 
 
-def cluster_describe(client: Client, name: str, form: str) -> None:
+def cluster_describe(client: Client, name: str | None, form: str) -> None:
     """Show a cluster, its engines and its nodes.
+
+    CLUSTER defaults to the only cluster.
 
     \b
     Example:
       skep cluster describe production
     """
+    name = named_or_only(client, name)
     views = client.get("/v1/clusters")
     found = [view for view in views if name in (view["name"], *view.get("secondNames", ()))]
     if not found:
@@ -65,17 +69,17 @@ def cluster_accept(client: Client, name: str, swarm: str, why: str, form: str) -
     emit(view, form, lambda: [plain(result)])
 
 
-def cluster_export(client: Client, name: str) -> None:
+def cluster_export(client: Client, name: str | None) -> None:
     """Print a Swarm's nodes as groups of hosts.
 
-    Apply the file with --adopt to manage the nodes over SSH. Nothing restarts.
+    Apply the file with --adopt to manage the nodes over SSH. Nothing restarts. CLUSTER defaults to the only cluster.
 
     \b
     Example:
       skep cluster export prod > machines.yaml
       skep apply -f machines.yaml --adopt
     """
-    say(*client.get(f"/v1/clusters/{quoted(name)}/export")["text"].splitlines())
+    say(*client.get(f"/v1/clusters/{quoted(named_or_only(client, name))}/export")["text"].splitlines())
 
 
 def _nodes(client: Client, cluster: str = "") -> View:

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
+from skep.cli.only_cluster import named_or_only
 from skep.cli.output import Table, emit, show_whole
 from skep.cli.tables import View
 
@@ -16,7 +17,7 @@ CHECKS_NAMED = 2
 """The most checks that a row names. A row that stands for more only counts them."""
 
 
-def doctor(client: Client, name: str, form: str) -> None:
+def doctor(client: Client, name: str | None, form: str) -> None:
     """Find the faults of a Swarm that Docker does not report.
 
     Checks the quorum, the nodes, the proxies, the free addresses, and the traffic between containers on different
@@ -24,11 +25,14 @@ def doctor(client: Client, name: str, form: str) -> None:
 
     Also lists what would not come back after the loss of all hosts. That list does not change the exit code.
 
+    CLUSTER defaults to the only cluster.
+
     \b
     Examples:
-      skep doctor prod
+      skep doctor
       skep doctor prod -o json
     """
+    name = named_or_only(client, name)
     if sys.stderr.isatty():
         sys.stderr.write("Probing the nodes. This takes seconds, or minutes if one does not respond.\n")
     view = client.post(f"/v1/clusters/{quoted(name)}/doctor", timeout_s=CHECKUP_S)

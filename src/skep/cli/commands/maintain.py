@@ -10,6 +10,7 @@ from skep.cli.api_requests import path_of
 from skep.cli.client import Client
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
+from skep.cli.only_cluster import named_or_only
 from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
 from skep.cli.polling import poll
 from skep.cli.tables import View
@@ -37,7 +38,7 @@ _TAKES = {"resume": {"resume", "ignore", "force", "why"}, "cancel": {"cancel", "
 """The options that --resume and --cancel accept."""
 
 
-def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **options: Any) -> None:
+def maintain(client: Client, name: str | None, detach: bool, wait: bool, form: str, **options: Any) -> None:
     """Patch and reboot a Swarm's hosts, one at a time.
 
     For each node, skep waits for its jobs, drains it, runs the command as root through SSH, reboots the host, activates
@@ -50,16 +51,18 @@ def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **o
     Without --run and --reboot, the command shows the last round. It follows a running round, which continues after
     Ctrl-C. Exits 1 if the round stops, or if somebody else cancels it.
 
+    CLUSTER defaults to the only cluster.
+
     \b
     Examples:
       skep maintain prod --run 'apt-get update && apt-get -y dist-upgrade' --reboot if-required
       skep maintain prod --reboot always --node worker-2 --dry-run
-      skep maintain prod
+      skep maintain
       skep maintain prod --resume --ignore worker-2
     """
     check_detach(detach, wait)
-    path = f"{path_of('cluster', name)}/maintenance"
     action = _action(options)
+    path = f"{path_of('cluster', named_or_only(client, name))}/maintenance"
     if action == "start":
         round = _start(client, path, options, form)
     elif action:
