@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.timetable import next_due_s, schedule_fault, timetable, zone_name
+from skep.model.timetable import in_words, next_due_s, schedule_fault, timetable, zone_name
 from skep.model.zones import zone_fault
 
 
@@ -149,3 +149,22 @@ FIELD = st.lists(st.sampled_from([*"*?/-,#LW01257²", "31", "MON", "FEB"]), min_
 @given(st.lists(FIELD | st.just("*"), min_size=5, max_size=6).map(" ".join))
 def test_any_text_is_refused_or_becomes_due(schedule: str) -> None:
     assert schedule_fault(schedule) or next_due_s(schedule, "", at("2027-01-01 00:00"))
+
+
+@pytest.mark.parametrize(
+    ("schedule", "timezone", "words"),
+    [
+        ("0 3 * * *", "", "every day at 03:00 UTC"),
+        ("0 47 5 ? * sun", "Europe/Berlin", "every Sunday at 05:47 Europe/Berlin"),
+        ("CRON_TZ=Asia/Tokyo 0 5 * * 7", "", "every Sunday at 05:00 Asia/Tokyo"),
+        ("@hourly", "", "every hour at minute 0"),
+        ("@every 90m", "", "every 1h30m"),
+        ("* 0 3 * * *", "", ""),
+        ("* 3 * * *", "", ""),
+        ("0 3 1-20 * *", "", ""),
+        ("0 3 * * 1-5", "", ""),
+        ("0 * * * 1", "", ""),
+    ],
+)
+def test_only_a_plain_schedule_has_words(schedule: str, timezone: str, words: str) -> None:
+    assert in_words(schedule, timezone) == words

@@ -16,7 +16,7 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from skep.model.durations import parse_duration
+from skep.model.durations import duration_text, parse_duration
 from skep.model.zones import known_zone, zone_fault
 
 SCHEDULE_MAX = 500
@@ -47,6 +47,7 @@ _RANGES = {
 _WEEKDAYS = {name: day for day, name in enumerate(("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"))} | {
     str(day): day for day in range(8)
 }
+_DAY_NAMES = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")
 _ZONE_PREFIXES = ("CRON_TZ=", "TZ=")
 _NEVER = "is never due: no date has this day and time"
 
@@ -120,6 +121,23 @@ def next_due_s(schedule: str, timezone: str, time_s: float) -> int | None:
 def first_due_times_s(schedule: str, timezone: str, time_s: float) -> tuple[float, ...]:
     """The next three due times, for a plan. One alone would not show that `* 0 3 * * *` is due each second."""
     return tuple(map(float, islice(timetable(schedule, timezone).after(time_s), 3)))
+
+
+def in_words(schedule: str, timezone: str) -> str:
+    """A valid schedule as `every Sunday at 05:00 UTC`. Empty unless it is an interval, hourly, daily or weekly."""
+    table = timetable(schedule, timezone)
+    if isinstance(table, _Interval):
+        return f"every {duration_text(table.every_s)}"
+    assert isinstance(table, _Calendar)
+    minute, hour, day, month, weekday = table.minutes.split()
+    if table.seconds != (0,) or not minute.isdecimal() or (day, month) != ("*", "*"):
+        return ""
+    if (hour, weekday) == ("*", "*"):
+        return f"every hour at minute {int(minute)}"
+    if not hour.isdecimal() or not (weekday == "*" or weekday.upper() in _WEEKDAYS):
+        return ""
+    days = "day" if weekday == "*" else _DAY_NAMES[_WEEKDAYS[weekday.upper()] % 7]
+    return f"every {days} at {int(hour):02}:{int(minute):02} {zone_name(schedule, timezone)}"
 
 
 def zone_name(schedule: str, timezone: str) -> str:

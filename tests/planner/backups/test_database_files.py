@@ -127,9 +127,9 @@ def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:
 def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_drill() -> None:
     found = notes(stack("gitea/gitea", "/data"))
     assert "each backup stops st_db" in found
-    assert "no set is taken before a release, because that would stop st_db" in found
-    assert "in UTC" in found
-    assert "free disk space for a second copy" in found
+    assert "no backup is taken before a new image, because that would stop st_db" in found
+    assert " UTC" in found
+    assert "disk space for a second copy" in found
 
 
 def test_a_plan_warns_of_another_major_version_of_postgresql() -> None:

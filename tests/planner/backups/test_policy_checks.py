@@ -63,8 +63,7 @@ def notes(before: list[WorkloadSpec], after: list[WorkloadSpec]) -> list[str]:
 def test_a_plan_names_the_next_backup_and_its_outage() -> None:
     job = replace(DB, name="migrate", restart=Restart(policy="never"))
     assert notes([], [DB, job]) == [
-        "volume data is backed up to offsite, next at 1970-01-01T03:00:00Z, then 1970-01-02T03:00:00Z, "
-        "then 1970-01-03T03:00:00Z. Each backup stops db while it reads the "
+        "volume data is backed up to offsite every day at 03:00 UTC. Each backup stops db while it reads the "
         "volume again, for at most 10m. All backups are kept"
     ]
     note, risk = notes([DB], [mounting(backup=BackupPolicy("offsite", keep=Keep(daily=7), while_="running"))])

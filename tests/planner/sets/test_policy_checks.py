@@ -108,7 +108,7 @@ def test_a_recipe_announces_its_first_drills() -> None:
 
     commands = SHOP[SHOP.index("      dump_of") : SHOP.index("      verify")]
     with_recipe = notes(shop(commands, "      database: postgres\n"))
-    assert "the first set of each image of st_db is drilled at once" in with_recipe
+    assert "a drill tests the restore after the first backup of each image of st_db" in with_recipe
     assert "memory for a second st_db" in with_recipe
     assert "second" not in notes(shop())
 
@@ -125,19 +125,16 @@ def test_a_health_check_may_come_from_the_image() -> None:
 
 
 def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
-    policy, releases, drills, *rest = set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)
-    assert "to offsite as one set (st_data, st_uploads), next at 1970-01-01" in policy
-    assert "before each deploy that changes an image" in releases
-    assert "1970-01-04" in drills
-    assert rest == [
-        "a drill downloads the whole set, and needs free disk space for a second copy of the data, and memory for a "
+    assert [*set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)] == [
+        "stack st is backed up to offsite every day at 03:00 UTC, and before each new image. No service stops for it",
+        "each backup holds st_data, st_uploads. From the next backup on, only these are kept: daily 7",
+        "a drill tests the restore every Sunday at 05:00 UTC",
+        "a drill downloads the whole backup. It needs disk space for a second copy of the data, and memory for a "
         "second st_db",
-        "the schedules are in UTC. For another zone, write the policy out, with `timezone`",
-        "no service stops for a backup of the stack",
         "the dump of db replaces volume st_data, whose other files, such as settings, are not saved",
         "volume st_uploads is read while in use, so a file that changes may be saved half-written. If it holds a "
         "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then",
-        "bind mount /srv is outside the set: it is a path on the node",
+        "bind mount /srv is not in the stack's backup: it is a path on the node",
     ]
 
 

@@ -9,7 +9,7 @@ from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.timetable import first_due_times_s, next_due_s
+from skep.model.timetable import first_due_times_s, in_words, next_due_s
 from skep.model.volumes import Pin, VolumeSite, backup_policies
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.members import Member, unsuited
@@ -185,18 +185,23 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 def _backups_text(volume: str, backups: _VolumeBackups, now_s: float) -> str:
     """Describe a volume's backups in a plan: where and when they go, their outage, and which are kept."""
     policy, stops = backups
-    when = due_text(policy.schedule, policy.timezone, f"skep volume backup {volume}", now_s)
+    when = (
+        due_text(policy.schedule, policy.timezone, now_s)
+        if policy.schedule
+        else f"only by `skep volume backup {volume}`"
+    )
     outage = "No service stops for it"
     if stops:
         limit = duration_text(policy.stop_deadline_s)
         outage = f"Each backup stops {listing(list(stops))} while it reads the volume again, for at most {limit}"
-    return f"volume {volume} is backed up to {policy.to}, {when}. {outage}. {kept_text(policy.keep)}"
+    return f"volume {volume} is backed up to {policy.to} {when}. {outage}. {kept_text(policy.keep)}"
 
 
-def due_text(schedule: str, timezone: str, command: str, now_s: float) -> str:
-    """Say when a schedule is next due, or else that only the command starts it."""
-    due_s = first_due_times_s(schedule, timezone, now_s) if schedule else ()
-    return f"next at {', then '.join(map(time_text, due_s))}" if due_s else f"only by `{command}`"
+def due_text(schedule: str, timezone: str, now_s: float) -> str:
+    """Say when a schedule is due. One without plain words gets its next times, which show a misplaced field."""
+    if words := in_words(schedule, timezone):
+        return words
+    return f"at {', '.join(map(time_text, first_due_times_s(schedule, timezone, now_s)))} and so on"
 
 
 def kept_text(keep: Keep | None) -> str:

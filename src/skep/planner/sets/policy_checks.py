@@ -148,17 +148,12 @@ def policy_effects(
 
 def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
     """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
-    policy = effects.policy
     members = effects.data.members
     if members:
-        when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
-        volumes = ", ".join(member.volume for member in members)
-        yield f"stack {stack} is backed up to {policy.to} as one set ({volumes}), {when}. {kept_text(policy.keep)}"
-        yield from _release_and_drill_notes(stack, effects, now_s)
+        yield from _backup_notes(stack, effects, now_s)
         if effects.stops:
             yield from _stop_notes(stack, effects, sizes)
-        else:
-            yield "no service stops for a backup of the stack"
+        yield from _drill_notes(stack, effects, now_s)
     else:
         yield f"warning: the backup policy of stack {stack} covers no volume"
     for member in members:
@@ -166,27 +161,40 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
             unsaved = "whose other files, such as settings, are not saved"
             yield f"the dump of {member.dumped_by} replaces volume {member.volume}, {unsaved}"
     yield from effects.file_notes
-    yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in effects.data.outside)
+    yield from (
+        f"{outsider.title} is not in the stack's backup: {outsider.reason.text}" for outsider in effects.data.outside
+    )
     for name in effects.unchecked:
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
 
 
-def _release_and_drill_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
-    """Describe the sets before releases, the drills and what they need, and the time zone of the schedules."""
+def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
+    """Say where and when the stack is backed up, and what the backups hold."""
     policy = effects.policy
-    if policy.before_release == WITHOUT_STOP and effects.stops:
-        yield f"no set is taken before a release, because that would stop {listing(list(effects.stops))}"
-    elif policy.before_release:
-        yield "a set is also taken before each deploy that changes an image"
-    yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
+    is_release_skipped = policy.before_release == WITHOUT_STOP and bool(effects.stops)
+    times = [due_text(policy.schedule, policy.timezone, now_s)] if policy.schedule else []
+    if policy.before_release and not is_release_skipped:
+        times.append("before each new image")
+    when = ", and ".join(times) or f"only by `skep stack backup {stack}`"
+    volumes = ", ".join(member.volume for member in effects.data.members)
+    outage = "" if effects.stops else ". No service stops for it"
+    yield f"stack {stack} is backed up to {policy.to} {when}{outage}"
+    yield f"each backup holds {volumes}. {kept_text(policy.keep)}"
+    if is_release_skipped:
+        yield f"no backup is taken before a new image, because that would stop {listing(list(effects.stops))}"
+
+
+def _drill_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
+    """Say when drills run, and what they need."""
+    policy = effects.policy
+    times = [due_text(policy.drill, policy.timezone, now_s)] if policy.drill else []
     if effects.databases:
-        yield f"the first set of each image of {listing(list(effects.databases))} is drilled at once"
-    if policy.drill or effects.databases:
-        needs = "a drill downloads the whole set, and needs free disk space for a second copy of the data"
+        times.append(f"after the first backup of each image of {listing(list(effects.databases))}")
+    yield f"a drill tests the restore {', and '.join(times) or f'only by `skep stack drill {stack}`'}"
+    if times:
+        needs = "a drill downloads the whole backup. It needs disk space for a second copy of the data"
         dumpers = [f"{stack}_{member.dumped_by}" for member in effects.data.members if member.dumped_by]
         yield f"{needs}, and memory for a second {listing(dumpers)}" if dumpers else needs
-    if (policy.schedule or policy.drill) and not policy.timezone:
-        yield "the schedules are in UTC. For another zone, write the policy out, with `timezone`"
 
 
 def _stop_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None]) -> Iterator[str]:
