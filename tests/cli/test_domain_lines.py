@@ -83,7 +83,7 @@ def test_the_urls_of_an_older_server_are_listed_and_a_shared_host_shows_its_path
     lines = domain_lines(views)
     assert lines[1].startswith("  shop.test      does not answer: HTTP 502") and "\x1b" not in lines[1]
     assert lines[2:] == [
-        "  blog.test:81   is not probed until `skep resume`",
+        "  blog.test:81   is not probed while the site is paused",
         "  shop.test/api  answers",
         "  To do: Look.",
     ]

@@ -69,7 +69,7 @@ def test_status_without_domains_begins_with_the_server(capsys, monkeypatch):
     ("view", "state", "detail"),
     [
         (web(answering("a.test")), "Ready", "a.test answers through 3 of 3 proxies"),
-        (web(*map(answering, "ab")), "Ready", "each of a, b answers through 3 of 3 proxies"),
+        (web(*map(answering, "ab")), "Ready", "a and b answer through 3 of 3 proxies"),
         (web(misdirected("a")), "Degraded", "a does not answer through DNS, but through 2 of 3 proxies"),
         (shop(answering("a")), "Ready", ""),
         (

@@ -13,7 +13,7 @@ RESULTS = {
     "failing": "does not answer",
     "halted": "is down during a backup, restore or move",
     "stopped": "is down while a service is stopped",
-    "paused": "is not probed until `skep resume`",
+    "paused": "is not probed while the site is paused",
     "unknown": "is not probed yet",
     "answering": "answers",
 }
@@ -135,6 +135,8 @@ def domain_lines(views: Iterable[View]) -> list[str]:
 
 def summary(found: Sequence[Domain]) -> str:
     """How many of the domains answer, such as `2 of 3 answer`."""
+    if all(domain.state == "paused" for domain in found):
+        return "not probed"
     answering = sum(domain.state == "answering" for domain in found)
     return f"{answering} of {len(found)} {'answers' if 1 in (answering, len(found)) else 'answer'}"
 
@@ -164,8 +166,20 @@ def results_text(found: Sequence[Domain]) -> str:
     names: dict[str, list[str]] = {}
     for domain in found:
         names.setdefault(domain.result, []).append(domain.name)
-    subjects = {result: own[0] if len(own) == 1 else f"each of {', '.join(own)}" for result, own in names.items()}
-    return plain("; ".join(f"{subject} {result}" for result, subject in subjects.items()))
+    return plain("; ".join(_sentence(own, result) for result, own in names.items()))
+
+
+_PLURALS = {"answers": "answer", "does": "do", "is": "are"}
+"""The verbs with which a result begins."""
+
+
+def _sentence(names: Sequence[str], result: str) -> str:
+    """The result of one or more domains, such as `a and b do not answer`."""
+    *others, last = names
+    if not others:
+        return f"{last} {result}"
+    verb, *rest = result.split(" ")
+    return " ".join((", ".join(others), "and", last, _PLURALS[verb], *rest))
 
 
 def _row(domain: Domain, width: int) -> str:

@@ -30,6 +30,7 @@ _RESUME = (
     "Schedules, heartbeats, probes of URLs and writes to repositories are paused. If the old site is gone for good, "
     "point DNS at this one, and run `skep resume`."
 )
+_REHEARSED = "If this is a rehearsal, do none of that. To end it, erase its hosts and this copy of the folder."
 _REPEAT = "Mend the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
 
 
@@ -84,7 +85,9 @@ class Rebuilder:
             for cover in self._covers
         ]
         data += [
-            "A second plan shows the backups' ages and nodes, once the Swarm runs." if data else "Nothing to restore."
+            "Once the Swarm runs, skep shows the backups that it finds, and asks again."
+            if data
+            else "Nothing to restore."
         ]
         receivers = self._settings.alert_receivers
         mounts = (mount for workload in self._workloads for mount in workload.mounts if mount.type == "volume")
@@ -96,7 +99,7 @@ class Rebuilder:
                 "Services and one-time jobs run with their real secrets, so they can send mail or charge customers.",
                 *(f"Volume {name} is on no node's disk, so it may be the real site's." for name in sorted(remote)),
                 *([f"Alerts go to the real receivers: {', '.join(receivers)}."] if receivers else ()),
-                "Schedules and heartbeats are paused, and nothing is written to a repository, until `skep resume`.",
+                "The site stays paused: it runs no schedule or heartbeat, and writes nothing to a repository.",
             ],
         }
 
@@ -111,7 +114,7 @@ class Rebuilder:
             f"Once DNS leads here, `skep stack restart {stack}` has the proxies order the certificates that they lack."
             for stack in sorted(proxies)
         )
-        return [_RESUME, *restarts]
+        return [_RESUME, *restarts, _REHEARSED]
 
     def pause(self, client: Client) -> None:
         self.is_paused = pause_site(client)

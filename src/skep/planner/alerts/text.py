@@ -28,7 +28,7 @@ DOMAIN_WORDS = {
     UrlState.FAILING: "No answer",
     UrlState.HALTED: "Down for a backup, restore or move",
     UrlState.STOPPED: "Stopped",
-    UrlState.PAUSED: "Not probed until skep resume",
+    UrlState.PAUSED: "Not probed while the site is paused",
     UrlState.UNKNOWN: "Not probed yet",
     UrlState.ANSWERING: "Answering",
 }

@@ -60,13 +60,16 @@ def store_problem(controller: str, error: str, since_s: float) -> ProblemView:
 
 
 def pause_problem(controller: str, since_s: float) -> ProblemView:
-    """The problem of a rebuilt site, until a user says that it is the real one."""
+    """The problem of a rebuilt site, until a user says that it is the real one.
+
+    It has no command, since skep cannot tell a rehearsal, where `skep resume` must never run.
+    """
     cause = "the site is paused after `skep install --restore`: it takes no backup, and runs no schedule or heartbeat"
     return replace(
         _problem(controller, "pause", "SitePaused", cause, "", since_s),
-        next="it stays so until you resume",
-        advice="If the old site is gone for good, run `skep resume`. After a rehearsal, erase these hosts instead.",
-        command="skep resume",
+        next="it stays paused",
+        advice="Only if the old site is gone for good, run `skep resume`. To end a rehearsal, erase these hosts.",
+        command="",
     )
 
 

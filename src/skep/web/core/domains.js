@@ -12,7 +12,7 @@ const RESULTS = {
   failing: "does not answer",
   halted: "is down during a backup, restore or move",
   stopped: "is down while a service is stopped",
-  paused: "is not probed until the site is resumed",
+  paused: "is not probed while the site is paused",
   unknown: "is not probed yet",
   answering: "answers",
 };

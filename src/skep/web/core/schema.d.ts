@@ -655,6 +655,7 @@ export interface PlanBody {
   kind?: "group" | "workload" | "stack" | null;
   cachedImages?: boolean;
   noBackup?: boolean;
+  newRepositories?: Array<string>;
 }
 
 export interface PlanView {
