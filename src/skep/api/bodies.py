@@ -80,7 +80,8 @@ class ApplyBody(Body):
 
 class PlanBody(Body):
     """Files to preview. adopt, resolve, kind, registryAuth and noBackup work as in apply. cachedImages: for stacks,
-    reuse the registry responses of the last five minutes' plans."""
+    reuse the registry responses of the last five minutes' plans. newRepositories: backup policies may name these,
+    although the server's settings lack them so far."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -89,6 +90,7 @@ class PlanBody(Body):
     kind: KindName | None = None
     cached_images: bool = False
     no_backup: bool = False
+    new_repositories: list[Annotated[str, Field(max_length=FILE_NAME_MAX)]] = Field([], max_length=FILES_MAX)
 
 
 class CheckBody(Body):

@@ -51,7 +51,7 @@ class Installer:
             plan, preview, builds = await self._plan(survey)
             faults = list(shortfalls(survey, plan))
             try:
-                await self._carry_out(survey, plan, builds)
+                plan = await self._carry_out(survey, plan, preview, builds)
             except SkepError as error:
                 faults.insert(0, str(error))
         if faults:
@@ -132,19 +132,26 @@ class Installer:
         if not plan.is_partial:
             servers = [self._targets[address] for address in answering(survey)]
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)  # no key and no server is about to change
-            preview = self._outside.leader.preview(servers, survey.skipped, self._targets, is_final=is_final)
-            marker = self._folder.marker
-            must_stamp = preview.content_differs or marker.hosts != logins_to_record(marker, survey, self._targets)
+            preview = self._outside.leader.preview(
+                servers, survey.skipped, self._targets, is_final=is_final, is_new=survey.founds
+            )
             builds = await self._plan_builds(survey, preview)
-            must_stamp |= bool(builds.builder)
-            plan = plan_install(survey, machines_differ=preview.machines_differ, must_stamp=must_stamp)
+            plan = self._plan_steps(survey, preview, has_builds=bool(builds.builder))
         if self._consent.restore and not survey.rebuilds and plan.steps:
             raise RefusedError(f"{running_site_refusal(survey)}\nNothing was changed.")
+        has_other_work = preview.machines_differ or preview.content_differs or bool(builds.builder)
+        hosts = plan_lines(survey, plan, has_other_work=has_other_work)
         self._outside.console.show(
-            {"Hosts": plan_lines(survey, plan), "Builds": builds.lines, **preview.sections},
-            list(plan_notes(survey, plan)),
+            {"Hosts": hosts, "Builds": builds.lines, **preview.sections}, list(plan_notes(survey, plan))
         )
         return plan, preview, builds
+
+    def _plan_steps(self, survey: InstallationSurvey, preview: Preview, *, has_builds: bool) -> InstallPlan:
+        """The steps on the hosts. Any change gets a stamp, also one that needs no other step."""
+        marker = self._folder.marker
+        logins_differ = marker.hosts != logins_to_record(marker, survey, self._targets)
+        must_stamp = preview.content_differs or logins_differ or has_builds
+        return plan_install(survey, machines_differ=preview.machines_differ, must_stamp=must_stamp)
 
     async def _plan_builds(self, survey: InstallationSurvey, preview: Preview) -> BuildPlan:
         """Plan the builds. One that seems lost may be on a skipped host, or outdated if the source deploys."""
@@ -154,14 +161,19 @@ class Installer:
         needs_all = survey.rebuilds or (preview.deploys_stacks and not survey.skipped)
         return await self._outside.builder.plan(usable, self._visit.hosts, needs_all=needs_all)
 
-    async def _build(self, builds: BuildPlan) -> None:
+    async def _build(self, builds: BuildPlan) -> bool:
+        """Run the due builds, and return whether they have changed anything."""
         if self._outside.builder and builds.builder:
-            await self._outside.builder.build(self._visit.hosts[builds.builder])
+            return await self._outside.builder.build(self._visit.hosts[builds.builder])
+        return False
 
-    async def _carry_out(self, survey: InstallationSurvey, plan: InstallPlan, builds: BuildPlan) -> None:
+    async def _carry_out(
+        self, survey: InstallationSurvey, plan: InstallPlan, preview: Preview, builds: BuildPlan
+    ) -> InstallPlan:
         """Pack the program, ask the user, build, run the steps, and have the leader deploy. A dry run only packs.
 
-        A failed build so changes no host, unless the steps must first give the builder its Docker.
+        A failed build so changes no host, unless the steps must first give the builder its Docker. Returns the plan as
+        it was carried out: an unchanged build needs no stamp, which would outdate all other copies of the folder.
         """
         outside = self._outside
         platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
@@ -170,12 +182,12 @@ class Installer:
             outside.console.progress("", f"packing skep for {platform}")
             archives[platform] = outside.program.fetch(platform)
         if self._is_dry:
-            return
+            return plan
         if plan.steps:
             outside.console.confirm()
         builds_first = bool(builds.builder) and self._states[builds.builder].has_engine
-        if builds_first:
-            await self._build(builds)
+        if builds_first and not await self._build(builds):
+            plan = self._plan_steps(survey, preview, has_builds=False)
         steps = StepRunner(
             self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives
         )
@@ -190,3 +202,4 @@ class Installer:
             outside.leader.deliver(targets, survey.skipped, digests, steps.require_lock)
             if survey.rebuilds:
                 await steps.end_rebuild()
+        return plan

@@ -241,8 +241,8 @@ class StepRunner:
             raise RejectedError(f"{error}\n{outcome}") from error
 
     async def _wait(self, address: str) -> None:
-        view = await self.hosts[address].wait_until_up()
-        self._report(address, f"the server is up, as {view.role}")
+        await self.hosts[address].wait_until_up()
+        self._report(address, "the server is up")
 
     async def _go_back(self, address: str) -> str:
         """Return to the previous program and settings, and describe the outcome for the user."""
@@ -256,7 +256,7 @@ class StepRunner:
         return f"{address} is back on its previous program and settings. The remaining servers were not touched."
 
     async def _move(self, step: InstallStep, address: str) -> None:
-        self._report(address, "moving the store into the Swarm")
+        self._report(address, "sharing skep's state with the other managers")
         await self.hosts[address].move_store(self.survey.setup(address, step.store))
         await self._wait(address)
 

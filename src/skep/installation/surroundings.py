@@ -56,8 +56,11 @@ class Builder(Protocol):
         With `needs_all`, it also refuses if a recorded build is on no host, and cannot be repeated.
         """
 
-    async def build(self, host: Host) -> None:
-        """Run the planned builds on the builder, and record them. Raises a SkepError, and then records none."""
+    async def build(self, host: Host) -> bool:
+        """Run the planned builds on the builder, record them, and return whether an image or the record has changed.
+
+        Raises a SkepError, and then records none.
+        """
 
 
 class Leader(Protocol):
@@ -70,11 +73,17 @@ class Leader(Protocol):
         """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
 
     def preview(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        known: Collection[str],
+        *,
+        is_final: bool,
+        is_new: bool = False,
     ) -> Preview:
         """Compare the folder with the store, also without servers. `known` are all hosts of the installation.
 
-        The leader's refusal of the groups is raised only if it `is_final`.
+        The leader's refusal of the groups is raised only if it `is_final`. With `is_new`, no Swarm runs yet.
         """
 
     def announce(self, servers: Sequence[SshTarget]) -> None:

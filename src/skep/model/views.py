@@ -498,6 +498,8 @@ class ApplyOptions:
     """By stack: the mark to store as its `Delivery`."""
     no_backup: bool = False
     """Stacks are deployed without the backup of `before_release`."""
+    new_repositories: tuple[str, ...] = ()
+    """A plan accepts policies for these repositories, which an install is about to add to the settings."""
 
 
 PLAIN = ApplyOptions()

@@ -157,7 +157,7 @@ def has_containerd_store(host: SshHost) -> bool:
 def build_without_a_release(shop: Shop) -> None:
     """An unchanged build, a broken source that is not built, and its failed build all leave the site as it is."""
     laptop, before = shop.laptop, (shop.record(), shop.containers())
-    laptop.install("--build")
+    assert "No changes" in laptop.install("--build")
     assert "shop/web: unchanged" in laptop.screen
     shop.write_release("broken")
     assert "No changes" in laptop.install()

@@ -204,7 +204,7 @@ class Site:
         self.is_rebuild = True
 
     def preview(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], **_: bool
     ) -> Preview:
         machines_differ = not servers or self._groups(skipped) != self.applied
         return Preview({}, machines_differ, self.stack != self.deployed, self.is_settled)

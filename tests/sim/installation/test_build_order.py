@@ -22,10 +22,29 @@ class FailingBuilder:
             raise RefusedError("no buildx")
         return BuildPlan(["shop/web: build"], A)
 
-    async def build(self, host: Host) -> None:
+    async def build(self, host: Host) -> bool:
         self.runs += 1
         async with host.engine_socket():
             raise RejectedError("the build failed")
+
+
+@dataclass
+class WorkingBuilder(FailingBuilder):
+    has_changes: bool = False
+
+    async def build(self, host: Host) -> bool:
+        return self.has_changes
+
+
+@pytest.mark.parametrize(
+    ("has_changes", "stack", "serial"), [(False, "shop:1", 1), (True, "shop:1", 2), (False, "shop:2", 2)]
+)
+def test_only_a_change_raises_the_serial(has_changes: bool, stack: str, serial: int) -> None:
+    site = installed()
+    site.builder = WorkingBuilder(has_changes=has_changes)
+    site.stack = stack
+    assert (site.install(), site.folder.marker.serial) == (serial > 1, serial)
+    site.check_installed()
 
 
 def test_a_dry_run_a_no_and_a_missing_buildx_build_and_change_nothing() -> None:

@@ -51,7 +51,7 @@ def test_many_paths_and_new_volumes_take_one_line_each(laptop: Laptop) -> None:
     volumes = [f"./{name}:/{name}" for name in "abcd"]
     laptop.write("shop", web={"image": "web:1", "volumes": volumes}, top={"x-skep": {"compose": True}})
     assert [line.strip() for line in laptop.plan().splitlines() if "path." in line] == [
-        "Note: each of ./a, ./b, ./c, ./d becomes a volume, as shop_path.a for the first",
+        "Note: ./a, ./b, ./c, ./d become volumes, such as shop_path.a",
         "Note: volumes shop_path.a, shop_path.b, shop_path.c, shop_path.d are new, and each will be pinned to one node",
     ]
 

@@ -299,9 +299,49 @@ def test_secrets_rotate_and_reach_no_plan(laptop: Laptop, capsys: pytest.Capture
 def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     laptop.write("shop")
     line = "stack/shop: deploy, if it is new or changed (web)"
-    assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True, is_settled=False)
+    first = StacksPlan(["stack/shop: deploy (web)"], has_work=True, is_settled=False)
+    assert plan_stacks(None, laptop.read(), is_new=True) == first
+    shown, later = plan_stacks(None, laptop.read()).lines
+    assert shown == line and "does not ask again" in later
     laptop.faults["/v1/deliveries"] = NoServerError("gone")
-    assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone"
+    assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone\n{later}"
+
+
+def test_a_deploy_repeats_no_note_of_its_plan(laptop: Laptop, capsys: pytest.CaptureFixture[str]) -> None:
+    laptop.write("shop", web=WEB | {"volumes": ["./data:/data"]}, top={"x-skep": {"compose": True}})
+    told = plan_stacks(None, laptop.read(), is_new=True).lines
+    deliver_stacks(laptop, laptop.read(), timeout_s=300, told=told)
+    output = "\n".join(told) + capsys.readouterr().out
+    assert [output.count(text) for text in ("./data becomes", "will be pinned", "1 service created")] == [1, 1, 1]
+
+
+def test_a_stack_is_planned_in_full_before_its_repository_exists(laptop: Laptop) -> None:
+    traefik = {**WEB, "ports": [{"target": 443, "published": 443, "mode": "host"}]}
+    laptop.write("proxy", top={"networks": {"default": {"name": "proxy"}}}, traefik=traefik)
+    laptop.install()
+    backup = {"to": "new", "schedule": "0 3 * * *", "keep": {"daily": 7}, "before_release": True, "drill": "0 5 * * 0"}
+    db = {
+        "volumes": ["data:/var/lib/postgresql/data"],
+        "environment": {"POSTGRES_PASSWORD": "x"},
+        "x-skep": {"database": "postgres"},
+    }
+    top = {"x-skep": {"backup": backup}, "volumes": {"data": {}}}
+    laptop.write("shop", top=top, db=WEB | db, web=WEB | {"x-skep": {"domain": "shop.test", "port": 80}})
+    plan = laptop.plan()
+    assert "Note: stack shop is backed up to new every day at 03:00 UTC, and before each new image" in plan
+    assert plan.endswith("2 services created") and len(plan.splitlines()) <= 12
+    with pytest.raises(CommandError, match=r"have no \[repositories.new\]"):
+        laptop.install()
+
+
+def test_a_plan_that_an_older_server_refuses_says_what_follows(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> None:
+    def post_to_older(route: str, body: dict[str, Any], *more: Any) -> Any:
+        return post(route, {name.replace("newRep", "older.newRep"): value for name, value in body.items()}, *more)
+
+    post = laptop.post
+    monkeypatch.setattr(laptop, "post", post_to_older)
+    laptop.write("shop", top={"x-skep": {"backup": {"to": "new"}}})
+    assert "they cannot show its changes. skep prints them during the deploy, and does not ask again" in laptop.plan()
 
 
 def test_a_skipped_stack_stays_due_and_is_not_called_missing(
@@ -320,8 +360,7 @@ def test_a_skipped_stack_stays_due_and_is_not_called_missing(
 def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(laptop: Laptop) -> None:
     volumes = {"data": {"x-skep": {"backup": {"to": "new"}}}}
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"]})
-    (detail,) = plan_stacks(laptop, laptop.read()).lines[1:]
-    assert "until the servers have the new repository" in detail
+    assert "volume shop_data is backed up to new only by `skep volume backup shop_data`" in laptop.plan()
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
     heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "would fail" in heading and "cannot back up" in fault

@@ -33,15 +33,29 @@ def test_a_dry_run_shows_the_plan_and_only_examines() -> None:
     assert site.install(is_dry=True)
     assert {operation for _, operation, _ in site.points} == {"examine"}
     assert site.output.splitlines() == [
-        f"update the managers' SSH keys and logins: {A}, {B}, {C}, {D}",
+        f"set up the managers' SSH keys and logins: {A}, {B}, {C}, {D}",
         f"install Python, and upload skep 1.0.0 (build first): {A}, {B}, {C}",
-        f"start a server, with the store in SQLite: {A}",
+        f"start skep's server: {A}",
         f"install Docker, and form a new Swarm: {A}, {B}, {C}",
         f"install Docker, and join the Swarm as a worker: {D}",
-        f"move the store from SQLite into the Swarm, for good: {A}",
-        f"start a server, with the store in the Swarm: {B}, {C}",
+        f"start skep's server: {B}, {C}",
         "Managers get root on all hosts. Each makes its own SSH key, which works only from its address.",
     ]
+
+
+def test_a_second_manager_of_a_running_site_moves_its_state() -> None:
+    site = installed([A]).list([A, B, C])
+    site.install(is_dry=True)
+    assert f"move skep's state into the Swarm, where the managers share it from now on: {A}" in site.output
+
+
+def test_the_stamp_has_a_line_only_if_nothing_else_is_shown() -> None:
+    site = installed()
+    site.stack = "shop:2"
+    assert site.install(is_dry=True) and not site.output
+    site.install()
+    site.folder.marker = replace(site.folder.marker, serial=site.folder.marker.serial + 1)
+    assert site.install(is_dry=True) and site.output.startswith("record this install")
 
 
 def test_the_plan_names_all_that_an_old_manager_loses() -> None:

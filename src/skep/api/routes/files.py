@@ -53,6 +53,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             body.resolve,
             logins=body.registry_auth,
             cached_images=body.cached_images,
+            new_repositories=tuple(body.new_repositories),
             no_backup=body.no_backup,
         )
         return await dry_runs.plan(await parser.read(_texts(body.files)), options)

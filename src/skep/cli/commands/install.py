@@ -170,7 +170,7 @@ def _run_installer(
     finally:
         if folder.marker != before:
             commit = "Unless this is a rehearsal, commit" if allowed.restore else "Commit"
-            say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
+            say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which records this install.")
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[FolderStack], allowed: Consent) -> Handover:

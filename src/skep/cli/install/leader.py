@@ -75,7 +75,13 @@ class ApiLeader:
         self._rebuild_plan = self.rebuilder.preview(hosts)
 
     def preview(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        known: Collection[str],
+        *,
+        is_final: bool,
+        is_new: bool = False,
     ) -> Preview:
         client = self._client(servers) if servers else None
         groups = ["apply machines.yaml"]
@@ -96,9 +102,16 @@ class ApiLeader:
         if self.pull or not self.handover.has_stacks:
             # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
             asked = None if self._rebuild_plan else client
-            stacks = plan_stacks(asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup, pull=self._pull())
+            stacks = plan_stacks(
+                asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup, pull=self._pull(), is_new=is_new
+            )
         self._told = stacks.lines
-        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, "Source": source.lines}
+        sections = {
+            "Groups": [] if is_new and not client else groups,  # the hosts' lines say that they form a Swarm
+            "Repositories": repositories,
+            "Stacks": stacks.lines,
+            "Source": source.lines,
+        }
         unfinished = self._unfinished(client) if client and is_final and not groups else []
         return Preview(
             {**sections, "Unfinished": unfinished, **self._rebuild_plan},

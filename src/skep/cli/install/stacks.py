@@ -25,7 +25,7 @@ from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
-from skep.model.volumes import VolumeSwap, VolumeUse
+from skep.model.volumes import VolumeSwap, VolumeUse, backup_policies
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 from skep.planner.volumes.paths import path_notes
@@ -43,6 +43,11 @@ _ACTIONS = {
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
     Verdict.MOVED: "deploy again, because of --pull",
 }
+
+_NO_SECOND_QUESTION = "skep prints them during the deploy, and does not ask again. Changed services may restart."
+
+_NEWER_FIELDS = (".Options.Domains", ".Options.Hidden", "newRepositories")
+"""The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
 
 
 class Pull(Enum):
@@ -261,15 +266,19 @@ def plan_stacks(
     adopt: bool = False,
     no_backup: bool = False,
     pull: Pull = Pull.NO,
+    is_new: bool = False,
 ) -> StacksPlan:
-    """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
+    """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first.
+
+    With `is_new`, no Swarm runs yet, so all stacks are new.
+    """
     if client is None:
-        return _uncompared(stacks, adopt, pull, "")
+        return _uncompared(stacks, adopt, pull, "", is_new=is_new)
     try:
         found = _Comparison(client, stacks, pull=pull)
         lines = [*found.swap_warnings(client)]
     except CommandError as error:
-        return _uncompared(stacks, adopt, pull, str(error))
+        return _uncompared(stacks, adopt, pull, str(error), is_new=is_new)
     needs = found.needs
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
@@ -281,18 +290,20 @@ def plan_stacks(
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
 
 
-def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: str) -> StacksPlan:
+def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: str, *, is_new: bool) -> StacksPlan:
     """The plan when the server's stacks cannot be read. `cause` is empty if there is no server to ask."""
     by_name = {stack.spec.name: stack for stack in stacks}
     lines = []
     for name in () if pull is Pull.ONLY else _in_order(needs_of([stack.spec for stack in stacks])):
-        services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
-        lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
+        action = "deploy" if is_new else "deploy, if it is new or changed"
+        lines += [f"stack/{name}: {action} ({_service_names(by_name[name])})", *_warnings(by_name[name])]
         lines += _clashes(by_name[name], [stack.spec for stack in stacks])
         paths = path_notes(by_name[name].spec.contents, StackContents())
         lines += (f"{INDENT}Note: {plain(note)}" for note in paths)
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
+    if stacks and not is_new:
+        lines.append(f"No server can show the changes now. {_NO_SECOND_QUESTION}")
     if stacks and pull is not Pull.NO:
         lines.append("Each service whose tag has moved gets the new image, and restarts.")
     if stacks and adopt:
@@ -300,20 +311,27 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
     return StacksPlan(lines, bool(stacks), is_settled=False)
 
 
+def _service_names(stack: FolderStack) -> str:
+    return ", ".join(service.name for service in stack.spec.contents.services) or "no services"
+
+
 def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
     return [name for wave in waves(needs) for request in wave for name in request]
 
 
-def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: Mapping[str, bool]) -> list[str]:
+def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: Mapping[str, object]) -> list[str]:
     """The server's plan for one stack, as lines.
 
-    The request has the needed stacks too, because their networks may not exist yet.
+    The request has the needed stacks too, because their networks may not exist yet. A repository that the server lacks
+    is no obstacle: the folder was seen to have it, and the servers get it first.
     """
     try:
         plans = _send(client, "/v1/plan", needed, **options, cachedImages="resolve" not in options)
     except CommandError as error:
         if _is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
             return _changes(client, name, [*map(_without_compose_key, needed)], options)
+        if _is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in options:
+            return _changes(client, name, needed, {**options, "newRepositories": _repositories_of(needed)})
         return _obstacles(error)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
 
@@ -324,6 +342,14 @@ def _is_refused_for(error: CommandError, field: str) -> bool:
     return any(fault["path"].endswith(field) for fault in faults)
 
 
+def _repositories_of(stacks: Sequence[FolderStack]) -> list[str]:
+    """The repositories that the stacks' backup policies name."""
+    workloads = [workload_of(one, stack.spec.name, "") for stack in stacks for one in stack.spec.contents.services]
+    of_volumes = {policy.to for policy in backup_policies(workloads).values()}
+    of_stacks = {policy.to for stack in stacks if (policy := stack.spec.contents.backup)}
+    return sorted(of_volumes | of_stacks)
+
+
 def _without_compose_key(stack: FolderStack) -> FolderStack:
     contents = stack.spec.contents
     services = tuple(replace(one, options=replace(one.options, compose=False)) for one in contents.services)
@@ -331,22 +357,11 @@ def _without_compose_key(stack: FolderStack) -> FolderStack:
 
 
 def _obstacles(error: CommandError) -> list[str]:
-    """The lines for a plan that the server has refused.
-
-    A policy's repository is no obstacle: the folder was seen to have it, and the servers get it first.
-    """
-    faults = str(error).splitlines()
-    refusal = error.__cause__
-    if isinstance(refusal, ServerRefusalError) and refusal.faults:
-        paths = [fault["path"] for fault in refusal.body["faults"]]
-        if any(path.endswith(".Options.Domains") for path in paths):  # this program has read the field, so it is valid
-            return [f"{INDENT}Its changes cannot be shown until the servers are upgraded, and know x-skep.domain."]
-        if any(path.endswith(".Options.Hidden") for path in paths):
-            return [f"{INDENT}Its changes cannot be shown until the servers are upgraded, and hide encrypted values."]
-        faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
-    if faults:
-        return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in faults)]
-    return [f"{INDENT}Its changes cannot be shown until the servers have the new repository."]
+    """The lines for a plan that the server has refused."""
+    if any(_is_refused_for(error, field) for field in _NEWER_FIELDS):
+        return [f"{INDENT}Until the servers are upgraded, they cannot show its changes. {_NO_SECOND_QUESTION}"]
+    heading = "The deploy would fail now. skep tries it after the steps above, without asking again:"
+    return [INDENT + heading, *(INDENT * 2 + plain(line) for line in str(error).splitlines())]
 
 
 def _effects(result: View) -> list[str]:
@@ -357,6 +372,13 @@ def _effects(result: View) -> list[str]:
     services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
     notes = (f"{INDENT}Note: {plain(note)}" for note in result["notes"])
     return [*plan_lines({**result["stack"], "services": services}), *notes]
+
+
+def _untold_effects(result: View, told: Collection[str]) -> list[str]:
+    """The lines of an applied deploy that its plan lacked. The rows come all together, or not at all."""
+    rows = _effects({**result, "notes": (), "stack": {**result["stack"], "notes": ()}})
+    repeated = () if all(row in told for row in rows) else rows
+    return [line for line in _effects(result) if line not in told or line in repeated]
 
 
 def _clashes(stack: FolderStack, specs: Sequence[StackSpec]) -> list[str]:
@@ -444,9 +466,8 @@ class _Deploys:
             body = {**self._options, **conditions, "why": WHY, "marks": marks}
             changes = self.with_retries(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
-            effects = _effects(change)
-            is_news = shows_effects and not self._told.issuperset(effects)
-            _print([f"{change['key']}: deploying generation {change['generation']}", *(effects if is_news else ())])
+            effects = _untold_effects(change, self._told) if shows_effects else []
+            _print([f"{change['key']}: deploying generation {change['generation']}", *effects])
         return {goal.key.removeprefix("stack/"): goal for goal in goals(changes)}
 
     def finish(self, stack: FolderStack, goal: Goal) -> None:

@@ -149,8 +149,13 @@ class VolumeChecks:
     repositories: Mapping[str, Repository]
     clock: Clock
 
-    async def faults(self, requests: Sequence[DataRequest], *, is_new: bool = False) -> dict[Key, list[Fault]]:
-        """The reasons to refuse each object. Backup policies are checked only in a request that `is_new` input."""
+    async def faults(
+        self, requests: Sequence[DataRequest], *, is_new: bool = False, new_repositories: Collection[str] = ()
+    ) -> dict[Key, list[Fault]]:
+        """The reasons to refuse each object. Backup policies are checked only in a request that `is_new` input.
+
+        The policies may also name the `new_repositories`.
+        """
         found: dict[Key, list[Fault]] = {}
         requested = {spec.name: writer_of(spec) for request in requests for spec in request.workloads}
         read = await self._clusters(requests)
@@ -169,15 +174,18 @@ class VolumeChecks:
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
                     faults.append(Fault(text, f"{prefix}deploy.placement.constraints" if prefix else "Constraints"))
             if is_new:
-                found[request.key] += self._policy_faults(request, cluster, _beside(cluster, read))
+                found[request.key] += self._policy_faults(request, cluster, _beside(cluster, read), new_repositories)
         return found
 
-    def _policy_faults(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[Fault]:
+    def _policy_faults(
+        self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest], new_repositories: Collection[str]
+    ) -> list[Fault]:
         """Return the faults of the request's backup policies. `beside` are all requests for the same cluster."""
         shared = "its cluster's settings say shared_volumes" if cluster.name in self.pins.shared else ""
         facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites, cluster.no_backups or shared)
-        faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, self.repositories))
-        return [*dict.fromkeys(faults), *set_faults(request.key.name, request.contents, facts, self.repositories)]
+        repositories = [*self.repositories, *new_repositories]
+        faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, repositories))
+        return [*dict.fromkeys(faults), *set_faults(request.key.name, request.contents, facts, repositories)]
 
     async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
         """The reasons to refuse a new count of a stack's service."""

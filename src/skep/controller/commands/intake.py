@@ -66,7 +66,9 @@ class Intake:
             except InvalidError as error:
                 found += [replace(fault, file=one.file) for fault in error.faults]
         admitted = Admitted(parsed, candidates, notes)
-        of_data = await self.checks.volumes.faults(admitted.data(), is_new=True)
+        of_data = await self.checks.volumes.faults(
+            admitted.data(), is_new=True, new_repositories=options.new_repositories
+        )
         for one in readable:
             for fault in of_data.get(one.spec.key, ()):
                 found.append(replace(fault, file=one.file, line=candidates[one.spec.key].line_of(fault.path)))

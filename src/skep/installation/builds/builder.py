@@ -192,7 +192,7 @@ class FolderBuilder:
 
     # --- The builds
 
-    async def build(self, host: Host) -> None:
+    async def build(self, host: Host) -> bool:
         now = datetime.now(UTC)
         new_tag = f"b{now:%Y%m%d-%H%M%S}-{secrets.token_hex(3)}"
         # Each service has a tag of its own, since two names may give the same repository.
@@ -220,6 +220,7 @@ class FolderBuilder:
             is_same = ids.get(build.image) == ids[images[build.name]]
             records[build.name] = await self._settle(host, due, new, is_same=is_same)
         self._save(records)
+        return self.has_recorded or any(due.kept for due in due_now)
 
     def _with_current_origin(self, due: _Due) -> _Due:
         """Look at the source again, since the question and the hosts' steps may have taken minutes."""

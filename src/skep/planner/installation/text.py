@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from skep.model.installation import HostState, Membership, StoreKind, why_not_up
+from skep.model.installation import HostState, Membership, why_not_up
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
 from skep.planner.installation.steps import Act, InstallPlan, InstallStep
 from skep.planner.installation.survey import InstallationSurvey, is_manager, named
@@ -14,13 +14,13 @@ NO_QUORUM = (
 
 _TEXTS = {
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
-    Act.GRANT: "update the managers' SSH keys and logins",
+    Act.GRANT: "set up the managers' SSH keys and logins",
     Act.INSTALL_GIT: "install git, with an SSH client and CA certificates",
     Act.REMOVE_SOURCE: "remove the installation's key, and the source's login and files",
     Act.TRY_BACKUP: "back up skep's state, if it can be read",
     Act.BACK_UP: "back up skep's state",
     Act.REVIVE: "start the server",
-    Act.MOVE: "move the store from SQLite into the Swarm, for good",
+    Act.START: "start skep's server",
     Act.RETIRE: "remove the server, with its key and secrets",
     Act.RELEASE: "remove the managers' SSH keys",
 }
@@ -33,16 +33,21 @@ _FOUNDED = (
 )
 
 
-def plan_lines(survey: InstallationSurvey, plan: InstallPlan) -> list[str]:
-    """A line for each change, in order. Checks have none."""
+def plan_lines(survey: InstallationSurvey, plan: InstallPlan, *, has_other_work: bool = False) -> list[str]:
+    """A line for each change of the hosts, in order. Checks have none.
+
+    The stamp has a line only if the install would otherwise ask without showing any work.
+    """
     lines = []
     for step in plan.steps:
         hosts_by_text: dict[str, list[str]] = {}
         for address, text in _changes(survey, plan, step):
             hosts_by_text.setdefault(text, []).append(address)
         lines += [f"{text}: {', '.join(hosts)}" for text, hosts in hosts_by_text.items()]
+    if lines or has_other_work:
+        return lines
     stamped = (", ".join(step.hosts) for step in plan.steps if step.act is Act.STAMP)
-    return lines or [f"record this install, so that older copies of the folder are refused: {on}" for on in stamped]
+    return [f"record this install, so that older copies of the folder are refused: {on}" for on in stamped]
 
 
 def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -> Iterator[tuple[str, str]]:
@@ -78,8 +83,8 @@ def _server_change(survey: InstallationSurvey, step: InstallStep, host: HostStat
     if step.act is Act.UPLOAD:
         upload = f"upload skep {survey.wanted.stamp.version} (build {survey.wanted.build})"
         return upload if host.has_python else f"install Python, and {upload}"
-    if step.act is Act.START:
-        return f"start a server, with the store in {'SQLite' if step.store is StoreKind.SQLITE else 'the Swarm'}"
+    if step.act is Act.MOVE:  # a new installation has no state to speak of
+        return "" if survey.founds else "move skep's state into the Swarm, where the managers share it from now on"
     if step.act not in (Act.REPAIR, Act.UPDATE):
         return ""
     if host.setup is None:

@@ -37,7 +37,7 @@ def _described_volumes(volumes: dict[str, str]) -> Iterator[str]:
     own = [path for path in volumes if path.startswith("./")]
     joined = own if len(own) > _LINES_MAX else []
     if joined:
-        yield f"each of {', '.join(joined)} becomes a volume, as {volumes[joined[0]]} for the first"
+        yield f"{', '.join(joined)} become volumes, such as {volumes[joined[0]]}"
     for path in (path for path in volumes if path not in joined):
         scope = "" if path in own else ". Another stack with this path gets another volume"
         yield f"{path} becomes volume {volumes[path]}{scope}"
