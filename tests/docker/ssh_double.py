@@ -39,7 +39,10 @@ def main(folder: str, *arguments: str) -> None:
         time.sleep(60)
     host, command = arguments[-2:]
     if host == "chatty":
-        print("Welcome to chatty!", flush=True)
+        print("Welcome!\r\n\r\nNo newline", end="", flush=True)
+    if host == "locked":
+        print("This account is currently not available.")
+        sys.exit(1)
     if host == "bare":
         sys.exit("sh: 1: docker: not found")
     relay(shlex.split(command)[2].removeprefix("unix://"))

@@ -115,7 +115,7 @@ async def test_a_process_ends_when_its_connection_is_closed(tmp_path: Path, targ
     [
         ("denied", "denied denied the login (ann@denied: Permission denied (publickey))"),
         ("bare", "ssh did not reach the engine: sh: 1: docker: not found"),
-        ("chatty", "the remote shell printed 'Welcome to chatty!"),
+        ("locked", "ssh did not reach the engine: it printed 'This account is currently not available.'"),
     ],
 )
 async def test_what_ssh_says_is_the_error(tmp_path: Path, target: str, host: str, told: str) -> None:
@@ -125,6 +125,12 @@ async def test_what_ssh_says_is_the_error(tmp_path: Path, target: str, host: str
     assert str(caught.value).startswith(f"could not list containers on ssh://{host}{target}: {told}")
     await engine.close()
     assert alive(tmp_path) == []
+
+
+async def test_the_output_of_a_login_is_skipped(tmp_path: Path, target: str) -> None:
+    engine = Reached(tmp_path, "chatty", target)
+    assert list(await engine.containers({})) == []
+    await engine.close()
 
 
 async def test_no_process_is_left_by_an_ssh_that_hangs(tmp_path: Path) -> None:

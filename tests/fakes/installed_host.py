@@ -67,6 +67,7 @@ class FakeHost:
     def __init__(self, network: FakeHosts, state: HostState) -> None:
         self._network, self.state = network, state
         self.is_dead, self.holder = False, ""
+        self.only_client = ""
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
         self.images: dict[str, str] = {}
@@ -154,8 +155,14 @@ class FakeHost:
         async with self._operation("try_logins", needs_lock=False):
             return {address: "Permission denied" for address in addresses if not self.can_log_in(address)}
 
+    async def login_rules(self, client: str) -> list[str]:
+        async with self._operation("login_rules", needs_lock=False):
+            return [f"AllowUsers {self.state.login.user}@{self.only_client}"] if self.only_client else []
+
     def can_log_in(self, address: str) -> bool:
         other, key = self._network.hosts[address], ManagerKey(self.address, self.state.key)
+        if other.only_client not in ("", self.address):
+            return False
         return not other.is_dead and other.state.login in self.state.logins and key in other.state.authorized
 
     async def install_python(self) -> None:

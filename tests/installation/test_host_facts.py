@@ -3,6 +3,7 @@
 import json
 import subprocess
 from collections import defaultdict
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -96,3 +97,28 @@ def test_files_arrive_unchanged_and_private(tmp_path: Path) -> None:
     for name, content in files.items():
         file = tmp_path / "$x y" / name
         assert (file.read_bytes(), file.stat().st_mode & 0o777) == (content, 0o600)
+
+
+def output_of(script: str, folder: Path, **programs: str) -> str:
+    """Run a script with these stand-ins for programs, each as the lines that it prints."""
+    for name, text in programs.items():
+        (folder / name).write_text(f"#!/bin/sh\ncat <<'END'\n{text}\nEND\n")
+        (folder / name).chmod(0o755)
+    return subprocess.check_output(["sh", "-c", script], env={"PATH": f"{folder}:/usr/bin:/bin"}, text=True)
+
+
+@pytest.mark.parametrize("spelled", [str, str.lower])
+def test_the_settings_of_sshd_are_read_in_any_case(tmp_path: Path, spelled: Callable[[str], str]) -> None:
+    settings = [
+        ("AuthorizedKeysFile", "/Keys/%u"),
+        ("AllowUsers", "root@198.51.100.7"),
+        ("AllowUsers", "Ann"),
+        ("PermitRootLogin", "no"),
+        ("PubkeyAuthentication", "yes"),
+        ("AuthenticationMethods", "any"),
+    ]
+    sshd = "\n".join(f"{spelled(name)} {value}" for name, value in settings)
+    script = scripts.script(f"{scripts.LOGIN_RULES}keys_file", user="root", address="192.0.2.11", client="192.0.2.12")
+    assert (
+        output_of(script, tmp_path, sshd=sshd) == "AllowUsers root@198.51.100.7 Ann\nPermitRootLogin no\n/Keys/root\n"
+    )

@@ -33,8 +33,8 @@ class Checkout:
         return GitSource(remote, self.cache, path=path, installation=marker.id, age_key=key.text, **limits)
 
     @contextmanager
-    def over_ssh(self) -> Iterator[Remote]:
-        with sshd(self.home) as server:
+    def over_ssh(self, settings: str = "") -> Iterator[Remote]:
+        with sshd(self.home, settings=settings) as server:
             url = f"ssh://127.0.0.1:{server.port}{self.path}"
             yield Remote(url, (self.home / "user").read_bytes(), ((self.home / "host.pub").read_text(),))
 

@@ -90,6 +90,12 @@ async def test_a_failure_of_ssh_names_its_cause(checkout: Checkout) -> None:
     assert (await failure(checkout.source(remote))).endswith("Connection refused")
 
 
+@pytest.mark.slow
+async def test_a_login_that_prints_is_named_as_the_cause(checkout: Checkout) -> None:
+    with checkout.over_ssh('ForceCommand echo Welcome; eval "$SSH_ORIGINAL_COMMAND"') as remote:
+        assert "begins with 'Welc', which is not git's. If the login prints" in await failure(checkout.source(remote))
+
+
 async def test_https_needs_the_authority_and_the_password(checkout: Checkout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GIT_SSL_NO_VERIFY", "1")
     with checkout.over_https() as remote:

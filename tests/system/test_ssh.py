@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.endpoints import Access
+from skep.docker.engine import DockerEngine
 from skep.model.errors import StaleTermError
 from skep.specs.endpoints import SshTarget
 from skep.store.memory import MemoryStore
@@ -19,7 +21,9 @@ from skep.store.state_dir import StoredSecrets
 from skep.system.ssh.connections import CUT, OUTPUT_BYTES_MAX, Completed, Ssh, SshCause, SshError, as_root
 from skep.system.ssh.keys import MachineKeys
 from tests.conditions import until
+from tests.docker.test_ssh import DOUBLE, answer
 from tests.engines.sshd import Sshd, closing_ssh, sshd
+from tests.fakes.http_server import serving
 
 pytestmark = pytest.mark.docker  # sshd needs root
 
@@ -224,7 +228,7 @@ async def test_an_untrusted_host_key_is_shown_with_the_way_to_trust_it(server: S
 async def test_an_installed_server_leaves_failed_logins_to_the_install(server: Sshd) -> None:
     async def refused(command: tuple[str, ...], words: str) -> None:
         ssh = Ssh(command, is_installed=True)
-        with pytest.raises(SshError, match=f"{words}.* `skep install`$"):
+        with pytest.raises(SshError, match=f"{words}.* `skep install`"):
             await ssh.run(at(server), "true", timeout_s=30)
         await ssh.close()
 
@@ -320,3 +324,37 @@ async def test_a_killed_server_leaves_nothing(server: Sshd) -> None:
         return clients(server), folder.exists()
 
     await until(left, ({}, False))
+
+
+# --- Logins that print
+
+
+@pytest.mark.parametrize(
+    "noise",
+    ["echo Welcome", "printf Welcome", "printf Welcome >&2", r"yes | head -c 200000; printf '\r\n\r\n\377'"],
+)
+async def test_the_output_of_a_login_reaches_no_script_and_no_engine(tmp_path: Path, noise: str) -> None:
+    (tmp_path / "docker").write_text(f'#!/bin/sh\nexec {sys.executable} {DOUBLE} {tmp_path} works "docker $*"\n')
+    (tmp_path / "docker").chmod(0o755)
+    login = f'ForceCommand {noise}; PATH={tmp_path}:$PATH; eval "$SSH_ORIGINAL_COMMAND"'
+    with sshd(tmp_path, settings=login) as server:
+        async with closing_ssh(server.ssh) as ssh, serving(tmp_path / "s", answer):
+            done = await ssh.run(at(server), "echo out; echo error >&2; exit 3", timeout_s=30)
+            assert done == Completed(3, "out\n", "error\n")
+            engine = DockerEngine(f"ssh://127.0.0.1:{server.port}{tmp_path}/s", access=Access(ssh=ssh))
+            try:
+                assert list(await engine.containers({})) == []
+            finally:
+                await engine.close()
+
+
+# --- Logins that sshd does not admit
+
+
+@pytest.mark.parametrize("rule", ["AllowUsers ann", "AllowGroups staff", "DenyUsers root", "PermitRootLogin no"])
+async def test_a_denial_names_the_rules_of_sshd_and_blames_no_passphrase(tmp_path: Path, rule: str) -> None:
+    with sshd(tmp_path, settings=rule) as server:
+        error = await failure(server.ssh, at(server))
+    assert rule.partition(" ")[0] in str(error)
+    assert "passphrase" not in str(error)
+    assert not error.locked_key

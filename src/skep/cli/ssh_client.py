@@ -236,7 +236,8 @@ def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str
     """
     query = ["ssh", "-G", *_destination(target)]
     shown = subprocess.run(query, stdin=subprocess.DEVNULL, capture_output=True, timeout=PROXY_CONNECT_S, check=False)
-    configured = dict(line.partition(" ")[::2] for line in shown.stdout.decode(errors="replace").splitlines())
+    lines = shown.stdout.decode(errors="replace").lower().splitlines()
+    configured = dict(line.partition(" ")[::2] for line in lines)
     options = ["RemoteCommand=none", "ClearAllForwardings=yes", *(["BatchMode=yes"] if is_quiet else [])]
     if configured.get("connecttimeout") == "none":
         has_proxy = "proxyjump" in configured or "proxycommand" in configured

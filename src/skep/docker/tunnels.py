@@ -2,11 +2,15 @@
 
 aiohttp gets one end of a socket pair, and the tunnel gets the other. A connection is handed over only after the engine
 has answered a ping, so that a failing tunnel reports its own error in time.
+
+That answer also marks the end of a login shell's output. An `echo` would not do: a forced command in authorized_keys
+drops it.
 """
 
 import asyncio
 import contextlib
 import os
+import re
 import select
 import shlex
 import socket
@@ -58,7 +62,11 @@ STDERR_BYTES = 2000
 """Only the end of stderr is kept, because the reason comes last."""
 
 _GREETING = b"HEAD /_ping HTTP/1.1\r\nHost: docker\r\n\r\n"
+_STATUS_LINE = re.compile(rb"HTTP/1\.[01] \d{3}")
+_HEAD_END = b"\r\n\r\n"
 _HEAD_BYTES_MAX = 64 * 1024
+_PRINTED_BYTES = 200
+"""The end of stdout that an error quotes. A locked account gives its reason there."""
 
 
 class Tunnel(ABC):
@@ -110,10 +118,6 @@ class TunnelConnector(aiohttp.BaseConnector):
         """Stops all tunnels. Open connections break."""
         await asyncio.gather(*(tunnel.end() for tunnel in tuple(self._tunnels)))
 
-    def not_http_message(self, printed: str) -> str:
-        """The error message for a response that is not HTTP."""
-        return f"{self.name} printed {printed!r} instead of an HTTP response"
-
     async def _create_connection(
         self, req: ClientRequest, traces: list[Trace], timeout: aiohttp.ClientTimeout
     ) -> ResponseHandler:
@@ -130,31 +134,38 @@ class TunnelConnector(aiohttp.BaseConnector):
 
     async def _greet(self, ours: socket.socket, tunnel: Tunnel) -> None:
         """Ping the engine through a new tunnel. Without a response, ends the tunnel and raises UnreachableError."""
+        printed = bytearray()
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
-                head = await self._ping(ours)
+                await self._ping(ours, printed)
         except OSError as error:  # and its TimeoutError
             stderr = await tunnel.error_output()
+            stdout = printed[-_PRINTED_BYTES:].decode(errors="replace").strip()
+            why = "; ".join(filter(None, (stdout and f"it printed {stdout!r}", stderr))) or "no output"
             late = " in time" if isinstance(error, TimeoutError) else ""
-            raise UnreachableError(f"{self.name} did not reach the engine{late}: {stderr or 'no output'}") from error
+            raise UnreachableError(f"{self.name} did not reach the engine{late}: {why}") from error
         except BaseException:
             tunnel.terminate()
             raise
-        if not head.startswith(b"HTTP/1."):
-            await tunnel.end()
-            raise UnreachableError(self.not_http_message(head[:200].decode(errors="replace").strip()))
 
-    async def _ping(self, ours: socket.socket) -> bytes:
-        """Pings the engine and returns the response head. Raises ConnectionError if no data arrives."""
+    async def _ping(self, ours: socket.socket, printed: bytearray) -> None:
+        """Ping the engine, and read up to the end of its response. Raises ConnectionError if the tunnel ends first.
+
+        `printed` gets the end of the output, which may begin with the lines of a login shell.
+        """
         await self._loop.sock_sendall(ours, _GREETING)
-        head = b""
-        while b"\r\n\r\n" not in head and len(head) < _HEAD_BYTES_MAX:
-            if not (part := await self._loop.sock_recv(ours, 4096)):
-                if head:
-                    break
+        while not _ends_with_response(printed):
+            if not (part := await self._loop.sock_recv(ours, _HEAD_BYTES_MAX)):
                 raise ConnectionError("hung up")
-            head += part
-        return head
+            printed += part
+            del printed[:-_HEAD_BYTES_MAX]
+            await asyncio.sleep(0)  # sock_recv does not yield while data keeps arriving
+
+
+def _ends_with_response(output: bytearray) -> bool:
+    """Whether the output ends with the whole head of an HTTP response."""
+    last_block = output.removesuffix(_HEAD_END).rpartition(_HEAD_END)[2]
+    return output.endswith(_HEAD_END) and bool(_STATUS_LINE.search(last_block))
 
 
 # --- docker exec: reaches an engine inside a container, and needs only access to the outer engine
@@ -365,11 +376,6 @@ class SshConnector(TunnelConnector):
         self._command = dial_command(endpoint)
         self._ssh = shared or Ssh()
         self._owns_ssh = shared is None
-
-    def not_http_message(self, printed: str) -> str:
-        return (
-            f"the remote shell printed {printed!r} before docker responded: non-interactive logins must print nothing"
-        )
 
     async def end_tunnels(self) -> None:
         await super().end_tunnels()

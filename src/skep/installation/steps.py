@@ -189,7 +189,23 @@ class StepRunner:
 
     async def _try_logins(self, _: InstallStep, address: str) -> None:
         if errors := await self.hosts[address].try_logins(addresses(self.survey.listed)):
-            raise RejectedError("\n".join(f"{address} cannot log in to {about(*error)}" for error in errors.items()))
+            lines = [await self._login_fault(address, other, error) for other, error in errors.items()]
+            raise RejectedError("\n".join(lines))
+
+    async def _login_fault(self, manager: str, other: str, error: str) -> str:
+        """The error of a manager's login, with the settings of the other host's sshd that may have caused it."""
+        fault = f"{manager} cannot log in to {about(other, error)}"
+        try:
+            rules = await self.hosts[other].login_rules(manager)
+        except SkepError:
+            return fault
+        if not rules:
+            return fault
+        user = self._states[other].login.user
+        return (
+            f"{fault.removesuffix('.')}. Its sshd has `{'`, `'.join(rules)}`. Check that /etc/ssh/sshd_config there "
+            f"admits {user} from each manager's address, with a key alone"
+        )
 
     # --- Servers
 

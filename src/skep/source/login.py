@@ -31,6 +31,10 @@ _CAUSES = {
     ),
     r'Load key "\./key"': "the SSH key must be a private key in OpenSSH's format or PEM, without a passphrase",
     r"Permission denied \(": "the server refused the SSH key. Add it as a deploy key; it must have no passphrase",
+    r"protocol error: bad line length character: (.*)": (
+        r"the server's answer begins with '\1', which is not git's. If the login prints a text, as from ~/.bashrc, "
+        "make it print only in a terminal"
+    ),
     r"could not read (Username|Password)|Authentication failed": (
         "the server refused the login (HTTP 401). Check the URL, the user's name, and whether the token has expired"
     ),

@@ -45,6 +45,12 @@ def test_an_error_has_its_cause(error: str, cause: Cause) -> None:
     assert cause_of(error) is cause
 
 
+def test_an_sftp_login_that_prints_is_named() -> None:
+    error = "unable to start the sftp session, error: error receiving version packet from server: packet too long"
+    failed = failure(ORDER, None, "a", Verdict(RunState.FAILED, exit_code=1), [LogLine(0, True, error)])
+    assert "packet too long. The SFTP login prints a text" in failed.message
+
+
 @pytest.mark.parametrize(("age", "shown"), [("2.986414468s", "2s"), ("1h5m3.2s", "1h5m3s"), ("512.3ms", "512ms")])
 def test_a_lock_is_named_with_its_holder_and_age(age: str, shown: str) -> None:
     message = (

@@ -25,6 +25,15 @@ def refusal(site: Site, **consent: bool) -> str:
     return text
 
 
+def test_a_refused_login_of_a_manager_quotes_the_rules_of_sshd() -> None:
+    site = Site().list([A], [B])
+    site.network.hosts[B].only_client = "198.51.100.7"
+    assert failure(site) == (
+        f"{A} cannot log in to {B}: Permission denied. Its sshd has `AllowUsers admin@198.51.100.7`. Check that "
+        "/etc/ssh/sshd_config there admits admin from each manager's address, with a key alone"
+    )
+
+
 # --- The plan
 
 

@@ -1,6 +1,6 @@
 """The interface through which an install examines and changes one host."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
@@ -54,6 +54,9 @@ class Host(Protocol):
 
     async def try_logins(self, addresses: Collection[str]) -> Mapping[str, str]:
         """Log in to these hosts as this manager's server does. Returns the errors by address."""
+
+    async def login_rules(self, client: str) -> Sequence[str]:
+        """The settings of its sshd that may refuse the login from this address, such as `AllowUsers ann@10.0.0.1`."""
 
     # --- The server
 

@@ -101,7 +101,7 @@ def writer_of(files: Mapping[str, bytes]) -> str:
 
 HOLD_LOCK = (
     "umask 077; mkdir -p /run/skep-install && cd /run/skep-install && exec 9>lock || exit; "
-    f"flock -w 5 9 || {{ cat holder >&2; exit {REFUSED}; }}; "
+    f"flock -w 5 9 || {{ echo >&2; cat holder >&2; exit {REFUSED}; }}; "
     'printf %s "$1" >holder && printf %s "$2" >token && echo "$2" || exit; while read -r -t "$3"; do :; done'
 )
 """Takes the host's lock, prints the token, and keeps the lock while lines keep arriving on stdin.
@@ -140,7 +140,8 @@ AS_USER = docker_scripts.EXAMINE + 'echo "user=$(id -un)"\necho "connection=${SS
 """Prints the facts about the login. It runs without sudo, which hides the login."""
 
 KEYS_FILE = r"""
-sshd_setting() { sshd -T -C "user=$user,host=$address,addr=$address" 2>/dev/null | sed -n "s/^$1 //p"; }
+# Since OpenSSH 10.4, the names are in mixed case.
+sshd_setting() { sshd -T -C "user=$user,host=${2:-$address},addr=${2:-$address}" 2>/dev/null | sed -n "s/^$1 //Ip"; }
 keys_file() {
     home=$(getent passwd "$user" | cut -d: -f6) name=$(sshd_setting authorizedkeysfile | cut -d' ' -f1)
     [ "$name" != none ] || fail "its sshd reads no authorized_keys: set AuthorizedKeysFile"
@@ -315,6 +316,20 @@ try() {
 for other in $addresses; do echo "$(tell "$other" try "$other")" & done
 wait
 """
+
+LOGIN_RULES = (
+    KEYS_FILE
+    + r"""
+for name in AllowUsers AllowGroups DenyUsers DenyGroups; do
+    values=$(sshd_setting $name "$client" | paste -sd' ')
+    [ -z "$values" ] || echo "$name $values"
+done
+[ "$user" != root ] || sshd_setting PermitRootLogin "$client" | sed -nE 's/^(no|forced.*)$/PermitRootLogin &/p'
+sshd_setting PubkeyAuthentication "$client" | sed -n 's/^no$/PubkeyAuthentication &/p'
+sshd_setting AuthenticationMethods "$client" | grep -Ev '(^| )(any|publickey)( |$)' | sed 's/^/AuthenticationMethods /'
+"""
+)
+"""Prints the settings with which sshd may refuse `$user` from the address `$client`, despite a right key."""
 
 # --- The program
 

@@ -7,7 +7,7 @@ import shlex
 import socket
 import threading
 import time
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -239,6 +239,9 @@ class SshHost:
     async def try_logins(self, addresses: Collection[str]) -> Mapping[str, str]:
         output = await self._run("try its logins", scripts.TRY_LOGINS, addresses=" ".join(addresses))
         return {address: " ".join(error.split()) for address, error in facts.encoded_facts(output).items() if error}
+
+    async def login_rules(self, client: str) -> Sequence[str]:
+        return (await self._run("read the settings of sshd", scripts.LOGIN_RULES, client=client)).splitlines()
 
     # --- The server
 

@@ -74,6 +74,11 @@ _PACKS_DELETED = re.compile(r"removing [1-9]\d* old packs|deleting unreferenced 
 _HOLDER = re.compile(
     r"by PID (\d+) on (.*?) by (.*?) \(UID .*?lock was created at [^(]*\((-?[\dhm]*?\d+)(?:\.\d+)?(\w+) ago"
 )
+_SFTP_NOISE = re.compile(r"unable to start the sftp session.*packet too long")
+_SFTP_ADVICE = (
+    ". The SFTP login prints a text, as from ~/.bashrc. Remove that, or set `Subsystem sftp internal-sftp` in the "
+    "server's sshd_config"
+)
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
 
@@ -179,7 +184,8 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
         errors = damage[-1:]
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
-    return _failure(cause, order, node, _redacted("; ".join(quoted), repository))
+    advice = _SFTP_ADVICE if any(map(_SFTP_NOISE.search, errors)) else ""
+    return _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
 
 
 def _lock_text(repository: str, holder: re.Match[str]) -> str:

@@ -134,7 +134,7 @@ _ECHO = re.compile(r"^(?:\s*[\w.-]+: )?\s*\++ ")
 LINE_MIN = 8
 """Minimum length of a script line to filter from the output. Shorter lines would match any text."""
 
-LIST_ADDRESSES = "PATH=$PATH:/sbin ip -o -4 address show scope global"
+LIST_ADDRESSES = "echo; PATH=$PATH:/sbin ip -o -4 address show scope global"  # a login may leave a line open
 ADDRESSES = "addresses"
 """The file in the machine's folder that gets the output of LIST_ADDRESSES."""
 _ADDRESS = re.compile(r"^\d+: (?!docker|br-)(\S+)\s+inet ([\d.]+)/", re.MULTILINE)

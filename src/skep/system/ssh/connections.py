@@ -390,7 +390,7 @@ class Ssh:
         """
         # sh reads the whole quoted text before it runs any of it, so a broken connection runs no half script.
         text = (
-            f"echo {_BEGIN}; (eval {shlex.quote(script)}) </dev/null; "
+            f"echo {_BEGIN}; echo {_BEGIN} >&2; (eval {shlex.quote(script)}) </dev/null; "
             f"code=$?; [ $code != {SSH_FAILED} ] || printf {_OWN_255} >&2; exit $code\n"
         )
 
@@ -585,8 +585,12 @@ async def _run_script(
     except TimeoutError:
         raise SshError(SshCause.TIMEOUT, f"a command on {target.host} did not end within {timeout_s:g} s") from None
     code = session.code or 0
-    stderr = session.stderr
+    stderr = _after_login(session.stderr)
     if code < 0 or (code == SSH_FAILED and _OWN_255 not in stderr):
         raise SshError(SshCause.UNREACHABLE, f"the connection to {target.host} broke: {one_line(stderr)}")
-    # A login script may have printed something first.
-    return Completed(code, stdout.text().split(f"{_BEGIN}\n", 1)[-1], stderr.replace(_OWN_255, ""))
+    return Completed(code, _after_login(stdout.text()), stderr.replace(_OWN_255, ""))
+
+
+def _after_login(output: str) -> str:
+    """A script's output without that of the login shell. If the script has not begun, all of it stays."""
+    return output.split(f"{_BEGIN}\n", 1)[-1]

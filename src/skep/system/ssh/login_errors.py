@@ -11,6 +11,7 @@ from skep.specs.endpoints import SshTarget
 
 _NOISE = ("debug", "OpenSSH_", "Authenticated to ", "Transferred: ", "Bytes per second", "Warning: Permanently added")
 _NO_KEY_YET = "Init has not added skep's key yet, or the machine's sshd does not admit this user"
+_SSHD_RULES = "AllowUsers, AllowGroups, DenyUsers and PermitRootLogin in its sshd_config"
 
 
 class SshCause(StrEnum):
@@ -76,7 +77,8 @@ def installed_login_error(target: SshTarget, log: str) -> SshError:
         SshCause.UNKNOWN_HOST_KEY: "has a host key that the servers do not know. List it in machines.yaml, and run",
         SshCause.CHANGED_HOST_KEY: "has a new host key. If it was rebuilt, let your own ssh trust that key, and run",
     }
-    return SshError(error.cause, f"{target.host} {texts[error.cause]} `skep install`")
+    rules = f". If it was not rebuilt, check {_SSHD_RULES}" if error.cause is SshCause.LOGIN_DENIED else ""
+    return SshError(error.cause, f"{target.host} {texts[error.cause]} `skep install`{rules}")
 
 
 def _host_key_error(target: SshTarget, log: str) -> SshError:
@@ -112,7 +114,14 @@ def _locked_key(log: str) -> str:
     keys = [*re.findall(r"Server accepts key: (.+?) \S+ SHA256:", last), *re.findall(r"Trying private key: (.+)", last)]
     if "partial success" in last:  # a key has worked, and the host wants a second factor
         return ""
+    if _refused_after_signing(last):
+        return ""
     return next((key for key in keys if os.access(key, os.R_OK)), "")
+
+
+def _refused_after_signing(login: str) -> bool:
+    """Whether the host has accepted a key, and then refused the login with it. PermitRootLogin acts that late."""
+    return bool(re.search(r"Server accepts key: .*\n.*Authentications that can continue", login))
 
 
 def _keys_tried(log: str) -> str:
@@ -127,12 +136,14 @@ def _keys_tried(log: str) -> str:
             "without a passphrase, or set IdentityFile in that user's ~/.ssh/config"
         )
     if accepted := _last(r"Server accepts key: (.+?) \S+ SHA256:", last):
+        if _refused_after_signing(last):
+            return f"{agent} an SSH agent. The host knows {accepted}, but does not admit the user: check {_SSHD_RULES}"
         is_missing = os.access(f"{accepted}.pub", os.F_OK) and not os.access(accepted, os.F_OK)
         why = "only its .pub file exists" if is_missing else "that key needs a passphrase or a second factor"
         return f"{agent} an SSH agent. The host accepts {accepted}, but {why}"
     return (
         f"{agent} an SSH agent, and offered {', '.join(offered)}: add one of these keys to authorized_keys on the "
-        "host, or set IdentityFile in that user's ~/.ssh/config"
+        f"host, or set IdentityFile in that user's ~/.ssh/config. If the host has the key, check {_SSHD_RULES}"
     )
 
 
