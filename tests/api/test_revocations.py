@@ -16,6 +16,7 @@ from websockets.sync.client import connect
 from skep.api.access import Credential
 from skep.api.app import create_api
 from skep.api.revocations import RevocationGuard, Revocations
+from skep.model.installed import Installed
 from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from tests.api.front_double import FrontDouble
@@ -113,3 +114,14 @@ async def test_nothing_changes_before_the_revocations_are_known(front: FrontDoub
     assert (await ask(api, ANN, "GET /v1/leader")).status == 200
     assert (await ask(api, ANN, "POST /v1/workloads/web/pause")).json()["reason"] == "NoLeader"
     assert front.asked_by == []
+
+
+async def test_a_name_from_the_folder_is_refused_without_a_store_and_after_an_undo(front: FrontDouble) -> None:
+    installed = Installed("prod", "192.0.2.11", "", revoked=frozenset({"bob"}))
+    unread = RevocationGuard(create_api(front), Revocations(ReplicatedStore(FakeReplicas().driver()), installed))
+    assert (await ask(unread, Credential("bob"), "GET /v1/leader")).status == 403
+    revocations = Revocations(MemoryStore(), installed)
+    api = RevocationGuard(create_api(front, revocations=revocations), revocations)
+    assert (await ask(api, ANN, "DELETE /v1/revocations?name=bob")).status == 200
+    assert (await ask(api, Credential("bob"), LIST)).status == 403
+    assert ([one["name"] for one in (await ask(api, ANN, LIST)).json()], list(front.log)) == (["bob"], [])

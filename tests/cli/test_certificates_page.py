@@ -75,7 +75,7 @@ def running(home: Path, script: str) -> Iterator[None]:
 
 
 def test_every_block_is_run_somewhere() -> None:
-    assert sorted(name for name, _ in FOUND) == sorted([*HERE, "engine", "client", "serve", "user"])
+    assert sorted(name for name, _ in FOUND) == sorted([*HERE, "engine", "client", "serve", "user", "import"])
 
 
 @pytest.mark.slow
@@ -90,7 +90,8 @@ def test_the_commands_work_as_printed(home: Path) -> None:
         "made bob (admin) in",
     ):
         assert words in shown.replace(" = ", "="), words  # OpenSSL 3.0 prints the spaces
-    assert run(home, f"{NAMES}\nskep certs ls --check 30").count("  valid  ") == 4
+    listed = run(home, f"{NAMES}\nskep certs ls --check 30")
+    assert (listed.count("  valid  "), listed.count("  unchecked  ")) == (2, 2)
 
 
 @pytest.mark.slow

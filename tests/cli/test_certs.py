@@ -14,6 +14,8 @@ from skep.certificates.folder import CertificateFolder, certs_in
 from tests.cli.shell import PROGRAM, Result, check_golden
 from tests.cli.test_plugins import _environ as environ_of
 
+UNCHECKED = {"revoked": None, "detail": "no server has said whether it is revoked"}
+
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
@@ -62,7 +64,7 @@ def test_json_says_all_of_it(folder: Path) -> None:
     (ca,) = json.loads(skep(folder, "ca", "-o", "json").out)
     (made,) = json.loads(skep(folder, "client", "ann", "--role", "viewer", "-o", "json").out)
     (renewed,) = json.loads(skep(folder, "renew", "-o", "json").out)
-    assert json.loads(skep(folder, "ls", "-o", "json").out) == [ca, renewed]
+    assert json.loads(skep(folder, "ls", "-o", "json").out) == [ca, renewed | UNCHECKED]
     assert 0 <= made.pop("expiresSeconds") - before_s - 365 * DAY_S < 60
     assert 0 <= made.pop("beginsSeconds") + 300 - before_s < 60
     assert renewed["serial"] != made["serial"] == f"{int(made.pop('serial'), 16):x}"

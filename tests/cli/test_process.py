@@ -301,7 +301,7 @@ def test_a_command_that_there_is_not_is_told_with_what_may_be_meant(
 @pytest.mark.parametrize(
     ("line", "told"),
     [
-        ("certs ls --server x", f"`skep certs ls` has no --server. It works only on this host. {RUN_THERE}"),
+        ("certs ca --server x", f"`skep certs ca` has no --server. It works only on this host. {RUN_THERE}"),
         ("--server unix://s status", "`skep` has no --server. Put it after the command."),
     ],
 )

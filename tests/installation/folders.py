@@ -7,6 +7,8 @@ import pytest
 
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
+from skep.installation.server_settings import ServerFiles
+from skep.settings import Settings, load
 from skep.specs.endpoints import SshTarget
 
 
@@ -25,6 +27,13 @@ def use_home(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(home))
     monkeypatch.chdir(home)
+
+
+def loaded(files: ServerFiles, folder: Path) -> Settings:
+    """The settings of a server that has these files in `folder`."""
+    for name, content in files.files.items():
+        (folder / name).write_bytes(content)
+    return load({"state_dir": "/nowhere"}, {"SKEP_CONFIG": str(folder / "skep.toml")})
 
 
 def contents(folder: Path) -> dict[Path, bytes | None]:

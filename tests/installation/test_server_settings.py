@@ -15,8 +15,7 @@ from skep.installation.server_settings import ENGINE, ServerFiles, read_settings
 from skep.model.errors import InvalidError
 from skep.server.assembly import check_host
 from skep.server.stores import store_managers
-from skep.settings import Settings, load
-from tests.installation.folders import make_folder
+from tests.installation.folders import loaded, make_folder
 
 AUTHORITY = trustme.CA()
 CERTIFICATE = AUTHORITY.cert_pem.bytes()
@@ -72,12 +71,6 @@ def secrets(tmp_path: Path) -> Secrets:
 def files_of(secrets: Secrets, text: str = FULL, address: str = "192.0.2.11", *, is_shared: bool = True) -> ServerFiles:
     secrets.folder.settings_path.write_text(text)
     return read_settings(secrets.folder, secrets).server_files(address, is_shared=is_shared)
-
-
-def loaded(files: ServerFiles, folder: Path) -> Settings:
-    for name, content in files.files.items():
-        (folder / name).write_bytes(content)
-    return load({"state_dir": "/nowhere"}, {"SKEP_CONFIG": str(folder / "skep.toml")})
 
 
 async def test_a_server_reads_the_values_and_secrets_of_the_folder(secrets, tmp_path):

@@ -20,8 +20,8 @@ from skep.model.errors import InvalidError
 from skep.model.source import SourceOptions
 from skep.settings import load
 from tests.engines.git import commit
-from tests.installation.folders import make_folder
-from tests.installation.test_server_settings import CERTIFICATE, files_of, loaded
+from tests.installation.folders import loaded, make_folder
+from tests.installation.test_server_settings import CERTIFICATE, files_of
 
 PAIR = Ed25519PrivateKey.from_private_bytes(bytes(32))
 PUBLIC = PAIR.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()

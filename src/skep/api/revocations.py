@@ -2,6 +2,8 @@
 
 Certificates are revoked by name. Links are revoked all at once: each carries the *epoch* in which it was made,
 a number in the store that grows with each revocation.
+
+An installed server also has the names that its folder has revoked. They count from its start, even with a new store.
 """
 
 import asyncio
@@ -17,6 +19,7 @@ from skep.api.access import Credential
 from skep.api.error_body import Problem, problem_response
 from skep.api.errors import unauthorized
 from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.installed import Installed
 from skep.model.phrases import ask_for_link
 from skep.ports import Store
 
@@ -26,6 +29,9 @@ LINKS_PATH = "revoked/links"
 CHECK_S = 1.0
 """The interval between checks of a running request. A check reads only this server's copy of the store."""
 
+FOLDER = "the installation's folder"
+"""The author of a revocation that only the server's files have."""
+
 REVOKED_LINK = ask_for_link("the key is invalid or was revoked")
 
 
@@ -34,6 +40,7 @@ class Revocation:
     """A revoked name.
 
     All certificates of this name are refused, whenever they were issued. `who` revoked them, at this Unix time.
+    The time is 0 if only an installation's folder lists the name.
     """
 
     name: str
@@ -47,14 +54,22 @@ class Revocations:
     Writes are not tied to a term of leadership, so a follower can revoke links.
     """
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, installed: Installed | None = None) -> None:
         self._store = store
+        self._of_folder = {name: Revocation(name, FOLDER, 0) for name in (installed.revoked if installed else ())}
 
     async def certificates(self) -> list[Revocation]:
         entries = await self._store.list(CERTIFICATES_PATH)
-        return [msgspec.json.decode(entry.value, type=Revocation) for entry in entries]
+        stored = [msgspec.json.decode(entry.value, type=Revocation) for entry in entries]
+        found = self._of_folder | {revocation.name: revocation for revocation in stored}
+        return [found[name] for name in sorted(found)]
 
-    async def of_certificate(self, name: str) -> Revocation | None:
+    async def is_revoked(self, name: str) -> bool:
+        """Whether the name is refused. A name from the folder needs no store."""
+        return name in self._of_folder or await self.stored(name) is not None
+
+    async def stored(self, name: str) -> Revocation | None:
+        """The name's revocation in the store."""
         stored = await self._store.get(_path(name))
         return msgspec.json.decode(stored.value, type=Revocation) if stored else None
 
@@ -64,8 +79,11 @@ class Revocations:
         return revocation
 
     async def undo(self, name: str) -> Revocation:
-        """Accept a name again, and return the revocation that has ended. Raises NotFoundError if there is none."""
-        if (revocation := await self.of_certificate(name)) is None:
+        """Delete a name's revocation from the store, and return it. Raises NotFoundError if the name is accepted.
+
+        A name from the folder stays revoked until an install takes it off the server's list.
+        """
+        if (revocation := await self.stored(name) or self._of_folder.get(name)) is None:
             raise NotFoundError(f"the certificates of {name} are not revoked: see `skep certs revoked`")
         await self._store.delete(_path(name))
         return revocation
@@ -127,7 +145,7 @@ class RevocationGuard:
         try:
             if epoch is not None and epoch < await self._revocations.link_epoch():
                 return unauthorized(REVOKED_LINK)
-            if name and await self._revocations.of_certificate(name):
+            if name and await self._revocations.is_revoked(name):
                 reason = f"the certificates of {name} are revoked"
                 state["log_refusal"](reason)
                 problem = Problem(f"{reason}: ask for a certificate with another name", "Forbidden")

@@ -103,7 +103,7 @@ def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[st
         raise InvalidError([name_fault(name)]) from error
     if role:
         parts.insert(0, x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, ROLE + role))
-    is_name_an_address = Use.SERVER in uses and _alternative_name(name) is not None
+    is_name_an_address = Use.SERVER in uses and is_place(name)
     texts = (name, *addresses) if is_name_an_address else addresses
     places = {text: _alternative_name(text) for text in texts}
     faults = [
@@ -113,7 +113,7 @@ def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[st
         faults.append(Fault(f"{name!r} is not a host name: give the server's name or address with --address"))
     if faults:
         raise InvalidError(faults)
-    return CertificateRequest(x509.Name(parts), uses, tuple(place for place in places.values() if place is not None))
+    return CertificateRequest(x509.Name(parts), uses, tuple(dict.fromkeys(filter(None, places.values()))))
 
 
 def name_fault(name: str) -> Fault:
@@ -134,6 +134,17 @@ def _alternative_name(text: str) -> x509.GeneralName | None:
     if len(text) > 253 or labels[-1].isdigit() or not all(_LABEL.fullmatch(label) for label in labels):
         return None
     return x509.DNSName(text)
+
+
+def is_place(text: str) -> bool:
+    """Whether a server's certificate can name this host name or IP address."""
+    return _alternative_name(text) is not None
+
+
+def covers(cert: x509.Certificate, request: CertificateRequest) -> bool:
+    """Whether the certificate has all uses and alternative names of the request."""
+    places = _extension(cert, x509.SubjectAlternativeName) or ()
+    return all(is_for(cert, use) for use in request.uses) and set(request.places) <= set(places)
 
 
 def make_ca(now_s: float, days: int = CA_DAYS) -> Pair:

@@ -67,11 +67,6 @@ def certs_in(path: Path) -> list[x509.Certificate]:
     return _parse_file(path, read_certs)
 
 
-def key_in(path: Path) -> SigningKey:
-    """Reads a key without a passphrase."""
-    return _parse_file(path, read_key)
-
-
 def _parse_file(path: Path, read: Callable[[bytes], Read]) -> Read:
     pem = read_bytes(path)
     try:
@@ -142,11 +137,11 @@ def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
 
 
 def _remove_draft_folders(folder: Path) -> None:
-    """The caller holds the lock. Skips directories that contain anything but PEM files."""
+    """The caller holds the lock. Skips directories that contain anything but PEM and age files."""
     for path in folder.iterdir():
         with contextlib.suppress(OSError):  # it may belong to another user, and is harmless
             is_draft = _DRAFT_FOLDER.fullmatch(path.name) and path.is_dir() and not path.is_symlink()
-            if is_draft and all(file.suffix == ".pem" for file in path.iterdir()):
+            if is_draft and all(file.suffix in (".pem", ".age") for file in path.iterdir()):
                 shutil.rmtree(path)
 
 
@@ -234,21 +229,40 @@ class _Authority:
 
 
 class CertificateFolder:
-    """A certificate directory. `make_ca` creates it. Callers pass the current time."""
+    """A certificate directory. `make_ca` creates it. Callers pass the current time.
+
+    A subclass may store the private keys in another form, and under other file names.
+    """
+
+    ca_key_file = CA_KEY
+    key_file = KEY
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
+    def _encode_key(self, pem: bytes) -> bytes:
+        """The content of a key's file."""
+        return pem
+
+    def _decode_key(self, content: bytes) -> bytes:
+        """The PEM of a key's file. ValueError says what is wrong."""
+        return content
+
+    def has_ca(self) -> bool:
+        """Whether any file of a CA exists."""
+        return any(os.path.lexists(self.path / name) for name in (CA, self.ca_key_file))
+
     def make_ca(self, now_s: float, days: int, *, force: bool = False) -> ListedCertificate:
         """Creates the CA. Raises RefusedError if one exists and `force` is not set."""
-        there = [str(self.path / name) for name in (CA, CA_KEY) if os.path.lexists(self.path / name)]
+        there = [str(self.path / name) for name in (CA, self.ca_key_file) if os.path.lexists(self.path / name)]
         if there and not force:
             raise RefusedError(
                 f"a CA already exists: {', '.join(there)}. Use --force to replace it, then run `skep certs renew`"
             )
         pair = make_ca(now_s, days)
         make_folder(self.path)
-        replace_files(self.path, _files({CA_KEY: pair.key_pem, CA: pair.cert_pem}))
+        key = (self._encode_key(pair.key_pem), MODES[CA_KEY])
+        replace_files(self.path, {self.ca_key_file: key, CA: (pair.cert_pem, MODES[CA])})
         return self._listed_ca(now_s)
 
     def make(
@@ -263,7 +277,7 @@ class CertificateFolder:
         if os.path.lexists(folder) and not folder.is_dir():
             raise file_fault(folder, "already exists and is not a directory")
         authority = self._authority()
-        files = _files_of_pair(sign(authority.pair, wanted, now_s, days), authority)
+        files = self._files_of(sign(authority.pair, wanted, now_s, days), authority.trusted)
         if force and folder.is_dir():
             replace_files(folder, files)
         elif not write_new_folder(folder, files):
@@ -294,23 +308,32 @@ class CertificateFolder:
             raise InvalidError(faults)
         remove_draft_folders(self.path)
         for name, pair in pairs.items():
-            replace_files(self.path / name, _files_of_pair(pair, authority))
+            replace_files(self.path / name, self._files_of(pair, authority.trusted))
         return [self._listed(name, now_s, self._trusted()) for name in pairs]
 
     def export(self, name: str, path: Path, password: str, now_s: float, *, force: bool = False) -> None:
         """Writes a client certificate and its key as PKCS #12. Raises RefusedError if a server would reject it."""
+        pair = self._client_pair(name, now_s)
+        _refuse_existing(path, force=force)
+        replace_files(path.parent, {path.name: (pair.as_pkcs12(name, password), MODES[KEY])})
+
+    def export_pem(self, name: str, path: Path, now_s: float, *, force: bool = False) -> None:
+        """Writes a client's directory with a plain key, as `--cert-path` takes it. Raises as `export` does."""
+        pair = self._client_pair(name, now_s)
+        _refuse_existing(path, force=force)
+        contents = {CA: read_bytes(self.path / CA), KEY: pair.key_pem, CERT: pair.cert_pem}
+        make_folder(path)
+        replace_files(path, {file: (data, MODES[file]) for file, data in contents.items()})
+
+    def _client_pair(self, name: str, now_s: float) -> Pair:
+        """A client's certificate with its key. Raises RefusedError if a server would reject it."""
         cert, _ = self._existing(name)
         listed = self._listed(name, now_s, self._trusted())
         if listed.state != "valid":
             raise RefusedError(f"the certificate {name} is {listed.state} ({listed.fault}): see `skep certs ls`")
         if not is_for(cert, Use.CLIENT):
-            raise RefusedError(
-                f"{name} is a server certificate: create one for a browser with `skep certs client NAME`"
-            )
-        if os.path.lexists(path) and not force:
-            raise RefusedError(f"{path} already exists: use --force to replace it")
-        content = Pair(cert, key_in(self.path / name / KEY)).as_pkcs12(name, password)
-        replace_files(path.parent, {path.name: (content, MODES[KEY])})
+            raise RefusedError(f"{name} is a server certificate: create one for a client with `skep certs client NAME`")
+        return Pair(cert, self._key_in(self.path / name / self.key_file))
 
     def names(self) -> list[str]:
         """The sorted certificate names; empty if the directory is missing."""
@@ -325,18 +348,33 @@ class CertificateFolder:
 
     def listed(self, now_s: float) -> list[ListedCertificate]:
         """Lists the CA, then the certificates by name."""
-        has_ca = any(os.path.lexists(self.path / name) for name in (CA, CA_KEY))
         trusted = self._trusted()
-        found = [self._listed_ca(now_s)] if has_ca else []
+        found = [self._listed_ca(now_s)] if self.has_ca() else []
         return [*found, *(self._listed(name, now_s, trusted) for name in self.names())]
+
+    def _key_in(self, path: Path) -> SigningKey:
+        return _parse_file(path, lambda content: read_key(self._decode_key(content)))
+
+    def _files_of(self, pair: Pair, trusted: bytes) -> Mapping[str, tuple[bytes, int]]:
+        """The files of a certificate's directory, in the order of writing.
+
+        The certificate is written last, because an interrupted renewal is retried from it.
+        """
+        key = (self._encode_key(pair.key_pem), MODES[KEY])
+        return {CA: (trusted, MODES[CA]), self.key_file: key, CERT: (pair.cert_pem, MODES[CERT])}
+
+    def _store(self, name: str, pair: Pair) -> None:
+        """Writes a certificate's directory, whether or not it exists."""
+        make_folder(self.path / name)
+        replace_files(self.path / name, self._files_of(pair, read_bytes(self.path / CA)))
 
     def _authority(self) -> _Authority:
         """Loads the CA for signing. Raises NotFoundError if there is none, and InvalidError if it is unusable."""
         path = self.path / CA
-        if not os.path.lexists(path) and not os.path.lexists(self.path / CA_KEY):
+        if not self.has_ca():
             raise NotFoundError(f"there is no CA in {self.path}: create one with `skep certs ca`, or set --dir")
         cert = self._ca()
-        key = key_in(self.path / CA_KEY)
+        key = self._key_in(self.path / self.ca_key_file)
         if fault := ca_fault(cert):
             raise file_fault(path, fault)
         return _Authority(Pair(cert, key), read_bytes(path))
@@ -344,10 +382,10 @@ class CertificateFolder:
     def _ca(self) -> x509.Certificate:
         """The certificate of ca-key.pem, which may not be the first one of ca.pem."""
         certs = certs_in(self.path / CA)
-        key = key_in(self.path / CA_KEY)
+        key = self._key_in(self.path / self.ca_key_file)
         own = [cert for cert in certs if matches_key(cert, key)]
         if not own:
-            raise file_fault(self.path / CA_KEY, f"is not the key of {self.path / CA}")
+            raise file_fault(self.path / self.ca_key_file, f"is not the key of {self.path / CA}")
         return own[0]
 
     def _trusted(self) -> list[x509.Certificate]:
@@ -390,10 +428,10 @@ class CertificateFolder:
                 role=role_of(wanted),
                 places=alternative_names(wanted),
             )
-            key_matches = matches_key(cert, key_in(folder / KEY))
+            key_matches = matches_key(cert, self._key_in(folder / self.key_file))
         except SkepError as error:
             return replace(listed, state="broken", fault=str(error))
-        fault = "" if key_matches else f"{folder / KEY} does not match the certificate: renew it"
+        fault = "" if key_matches else f"{folder / self.key_file} does not match the certificate: renew it"
         if not any(is_signed_by(cert, ca) for ca in trusted):
             fault = fault or f"not signed by {self.path / CA}: renew it"
         return _with_validity(listed, cert, now_s, fault)
@@ -405,16 +443,9 @@ def _check_name(name: str) -> None:
         raise InvalidError([name_fault(name)])
 
 
-def _files_of_pair(pair: Pair, authority: _Authority) -> Mapping[str, tuple[bytes, int]]:
-    """The files of a certificate's directory, in the order of writing.
-
-    The certificate is written last, because an interrupted renewal is retried from it.
-    """
-    return _files({CA: authority.trusted, KEY: pair.key_pem, CERT: pair.cert_pem})
-
-
-def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
-    return {name: (data, MODES[name]) for name, data in contents.items()}
+def _refuse_existing(path: Path, *, force: bool) -> None:
+    if os.path.lexists(path) and not force:
+        raise RefusedError(f"{path} already exists: use --force to replace it")
 
 
 def _with_validity(listed: ListedCertificate, cert: x509.Certificate, now_s: float, fault: str) -> ListedCertificate:

@@ -17,7 +17,7 @@ from skep.cli.values import (
     tail,
 )
 
-CONNECTION = (
+SERVERS = (
     option(
         "server",
         "--server",
@@ -29,8 +29,8 @@ CONNECTION = (
     ),
     option("socket", "--socket", metavar="PATH", help="Socket of the server. [env: SKEP_SOCKET]"),
     option("state_dir", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"),
-    switch("no_color", "--no-color", help="Disable colours. [env: NO_COLOR]"),
 )
+CONNECTION = (*SERVERS, switch("no_color", "--no-color", help="Disable colours. [env: NO_COLOR]"))
 
 
 WAIT_S = 600.0
@@ -111,7 +111,10 @@ TO = option(
 )
 FILE = argument("file", metavar="FILE")
 FOLDER = option(
-    "folder", "--dir", metavar="PATH", help="Certificate directory. [default: certs in the state directory]"
+    "folder",
+    "--dir",
+    metavar="PATH",
+    help="Certificate directory. [default: certs in the installation's folder, or else in the state directory]",
 )
 FORCE = switch("force", "--force", help="Overwrite existing files.")
 SURVIVOR = option(
@@ -754,6 +757,7 @@ COMMANDS = (
         [
             argument("name", metavar="NAME"),
             argument("file", metavar="[FILE]", required=False, completes="file"),
+            switch("pem", "--pem", help="Write a directory for --cert-path, with a key that has no password."),
             FOLDER,
             switch("force", "--force", help="Replace an existing file."),
             OUTPUT,
@@ -762,7 +766,7 @@ COMMANDS = (
     ),
     Command(
         "certs revoke",
-        "certs:revoke",
+        "revocations:revoke",
         [
             argument("name", metavar="NAME"),
             switch("undo", "--undo", help="Accept the certificates again."),
@@ -770,8 +774,8 @@ COMMANDS = (
             OUTPUT,
         ],
     ),
-    Command("certs revoked", "certs:revoked", [OUTPUT]),
-    Command("certs ls", "certs:ls", [FOLDER, CHECK, OUTPUT], client=False),
+    Command("certs revoked", "revocations:revoked", [OUTPUT]),
+    Command("certs ls", "certs:ls", [FOLDER, CHECK, OUTPUT, *SERVERS], client=False),
     Command("config check", "config:check", [OPTIONAL_FILES, STACK_FLAG, OUTPUT_WIDE], client=False, settings=True),
     Command("image", "image:image", [argument("which", choices=("node", "example", "restic")), OUTPUT]),
     Command("serve", "serve:serve", client=False, settings=True),

@@ -38,6 +38,9 @@ _MACHINES = """\
 _SETTINGS = """\
 # The settings of skep's servers. After a change, run `skep install`.
 
+# A port for colleagues without an SSH login. `skep certs ca` and `skep certs client NAME` create their certificates.
+# tls_listen = ":2476"
+
 [clusters.{name}]
 doctor = "@daily"    # tests the hosts and the network between them
 clean_images = true  # removes unused images when a disk is nearly full

@@ -8,6 +8,7 @@ import base64
 import json
 import os
 import re
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -19,17 +20,19 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 from cryptography.x509 import load_pem_x509_certificates
 
+from skep.certificates.ca import Pair
 from skep.docker.registry_auth import DOCKER_HUB
+from skep.installation.certificates import CERTS, InstalledCertificates, has_ca, revoked_names, revoked_text
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
-from skep.model.errors import Fault, InvalidError, SkepError
+from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.folder import STORE_KEY
 from skep.model.restic import Repository
 from skep.model.source import SourceOptions
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings.definitions import PEER_PORT
-from skep.settings.installed import AGE_KEY_FILE, CONFIG_FILE, KEY_FILE, LOGINS_FILE, digest_of
+from skep.settings.installed import AGE_KEY_FILE, CONFIG_FILE, KEY_FILE, LOGINS_FILE, REVOKED_FILE, digest_of
 from skep.settings.load import TLS_FILES, check_document, read_document
 from skep.settings.receivers import read_receivers
 from skep.settings.repositories import read_repositories
@@ -70,7 +73,7 @@ class FolderSettings:
     """The valid settings of the installation `name`. `repository_secrets` has the contents by the secrets' names.
 
     With a `source`, the servers get the installation's `id` and its key. No server gets `builder`, the address of the
-    host that builds.
+    host that builds. `new_certificate` is the servers' certificate in `files`, if the folder does not have it yet.
     """
 
     name: str
@@ -81,6 +84,7 @@ class FolderSettings:
     source: SourceOptions | None = None
     id: str = ""
     builder: str = ""
+    new_certificate: Pair | None = field(default=None, repr=False)
 
     @property
     def names(self) -> frozenset[str]:
@@ -160,6 +164,7 @@ class _Reader:
         named = list(self._named_files())
         files |= {place: self._file(place, table[key]) for place, table, key in named}
         self._check_tls(files)
+        new_certificate = self._add_folder_tls(files)
         self._check_source_login(files)
         self._check_as_server({self._config.parent / str(table[key]): files[place] for place, table, key in named})
         if self._faults:
@@ -173,7 +178,7 @@ class _Reader:
         options = source.options if source else None
         marker = self._secrets.folder.marker
         return FolderSettings(
-            self._name, repositories, repository_secrets, document, files, options, marker.id, builder
+            self._name, repositories, repository_secrets, document, files, options, marker.id, builder, new_certificate
         )
 
     def _builder(self) -> str:
@@ -218,6 +223,31 @@ class _Reader:
                 self._add_fault(name, f"must be {'a key without a passphrase' if is_key else 'a certificate'}, in PEM")
         if {"tls_cert", "tls_key"} <= public.keys() and public["tls_cert"] != public["tls_key"]:
             self._add_fault("tls_key", "is not the key of tls_cert")
+
+    def _add_folder_tls(self, files: dict[str, bytes]) -> Pair | None:
+        """Add the TLS port's files from certs/, and return the servers' certificate if it is new.
+
+        If skep.toml names TLS files of its own, certs/ gives only the revoked names.
+        """
+        if not self._document.get("tls_listen"):
+            return None
+        try:
+            if revoked := revoked_names(self._secrets.folder):
+                files[REVOKED_FILE] = revoked_text(revoked)
+            if any(name in self._document for name in TLS_FILES):
+                return None
+            self._document |= {name: name for name in TLS_FILES}
+            if not has_ca(self._secrets.folder):
+                raise NotFoundError(
+                    f"needs a CA in {CERTS}/: run `skep certs ca` in the folder, or remove this setting"
+                )
+            certificates = InstalledCertificates(self._secrets)
+            pair, is_new = certificates.server_pair(time.time())
+            files |= {"tls_cert": pair.cert_pem, "tls_key": pair.key_pem, "tls_client_ca": certificates.trusted_pem()}
+        except SkepError as error:
+            self._add_fault("tls_listen", str(error))
+            return None
+        return pair if is_new else None
 
     def _check_source_login(self, files: Mapping[str, bytes]) -> None:
         checks: dict[str, tuple[Callable[[bytes], object], str]] = {

@@ -12,6 +12,7 @@ class Installed:
     address: of its host in the Swarm.
     digest: of its files as they were read, so an edit on the host changes it.
     build: of its program. Only `skep serve` fills it in.
+    revoked: the names whose certificates the installation's folder has revoked.
     """
 
     name: str
@@ -19,6 +20,12 @@ class Installed:
     digest: str
     has_logins: bool = False
     build: str = ""
+    revoked: frozenset[str] = frozenset()
+
+
+def names_in(text: str) -> frozenset[str]:
+    """The names in a list with one on each line."""
+    return frozenset(filter(None, map(str.strip, text.splitlines())))
 
 
 @dataclass(frozen=True, slots=True)

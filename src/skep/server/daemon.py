@@ -177,7 +177,7 @@ async def _serve_alone(
             group.create_task(_watch_store(store, stop), name="state directory"),
         ]
         web = _web_server(settings)
-        revocations = Revocations(store)
+        revocations = Revocations(store, settings.installation)
         api = RevocationGuard(
             create_api(plane, web, revocations=revocations, store_failure=lambda: store.write_failure), revocations
         )

@@ -53,7 +53,7 @@ class SharedServer:
         self._connections = AsyncExitStack()
         self._has_led = False
         self._last_leader = ""
-        self.revocations = Revocations(store)
+        self.revocations = Revocations(store, settings.installation)
         self.peers = Peers(self, me.address, settings.state_dir)
         self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.model.errors import Fault
-from skep.model.installed import Installed
+from skep.model.installed import Installed, names_in
 
 CONFIG_FILE: Final = "skep.toml"
 KEY_FILE: Final = "store.key"
@@ -15,6 +15,8 @@ AGE_KEY_FILE: Final = "age.key"
 """The installation's key. Only a server with a source has it."""
 LOGINS_FILE: Final = "config.json"
 """Logins to registries, as the Docker CLI writes them."""
+REVOKED_FILE: Final = "revoked.txt"
+"""The names whose certificates the folder has revoked. The file exists only if there are any."""
 
 
 def digest_of(files: Mapping[str, bytes]) -> str:
@@ -33,7 +35,8 @@ def read_installed(table: object, config: Path, faults: list[Fault]) -> Installe
             try:
                 files = {str(file): (config.parent / str(file)).read_bytes() for file in names}
                 files[CONFIG_FILE] = config.read_bytes()
-                return Installed(name, address, digest_of(files), LOGINS_FILE in files)
+                revoked = names_in(files.get(REVOKED_FILE, b"").decode())
+                return Installed(name, address, digest_of(files), LOGINS_FILE in files, revoked=revoked)
             except (OSError, ValueError) as error:
                 message = f"a file of this server cannot be read: {error}. Run `skep install`"
         case _:

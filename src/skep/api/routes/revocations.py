@@ -28,7 +28,7 @@ def revocations_router(event_log: EventLog, revocations: Revocations | None) -> 
     """GET, POST and DELETE /v1/revocations. `revocations` is None if the listeners check none."""
     router = APIRouter(tags=["access"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415))
 
-    def stored() -> Revocations:
+    def checked() -> Revocations:
         if revocations is None:
             raise RefusedError("this server does not check for revoked certificates")
         return revocations
@@ -36,7 +36,7 @@ def revocations_router(event_log: EventLog, revocations: Revocations | None) -> 
     @router.get("", response_model=list_schema(Revocation), operation_id="list_revocations")
     async def revoked() -> list[Revocation]:
         """List the revoked names."""
-        return await stored().certificates()
+        return await checked().certificates()
 
     @router.post("", response_model=response_schema(Revocation), operation_id="revoke")
     async def revoke(body: RevokeBody, request: Request) -> Revocation:
@@ -46,17 +46,18 @@ def revocations_router(event_log: EventLog, revocations: Revocations | None) -> 
                 f"you connect as {body.name}, and would lose your own access: "
                 "use another admin's certificate, or the server's socket"
             )
-        if earlier := await stored().of_certificate(body.name):
+        if earlier := await checked().stored(body.name):
             return earlier
-        revocation = await stored().revoke(body.name, who(request))
+        revocation = await checked().revoke(body.name, who(request))
         await event_log.announce(f"certificate/{body.name}", "Revoked", f"revoked by {who(request)}")
         return revocation
 
     @router.delete("", response_model=response_schema(Revocation), operation_id="undo_revocation")
     async def undo(name: Annotated[str, Query(max_length=NAME_MAX)], request: Request) -> Revocation:
-        """Accept the certificates of a name again."""
-        revocation = await stored().undo(name)
-        await event_log.announce(f"certificate/{name}", "Reinstated", f"accepted again by {who(request)}")
+        """Accept the certificates of a name again. A name that an installation's folder lists needs an install too."""
+        revocation = await checked().undo(name)
+        if not await checked().is_revoked(name):
+            await event_log.announce(f"certificate/{name}", "Reinstated", f"accepted again by {who(request)}")
         return revocation
 
     return router

@@ -1,39 +1,43 @@
-"""The `certs` commands. They work on a folder. Only revocations need a server."""
+"""The `certs` commands that work on a directory of certificates. `revocations.py` has the others."""
 
-import os
 import secrets
-import sys
 import time
 from collections.abc import Iterable, Sequence
 
 from skep.certificates.ca import Use, wanted
 from skep.certificates.folder import CertificateFolder, ListedCertificate
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, moment, plain, show
+from skep.cli.certificate_places import note, open_certificates
+from skep.cli.commands.revocations import ask_servers
+from skep.cli.errors import CommandError
+from skep.cli.output import Table, emit, flush, show
 from skep.cli.tables import View
-from skep.system.folders import absolute, state_dir
+from skep.installation.certificates import CERTS, InstalledCertificates, brings_tls_files, revoked_names, tls_listen
+from skep.installation.folder import display_path
+from skep.settings.load import TLS_FILES
+from skep.system.folders import absolute
 
 DAY_S = 86400
 
-REVOCATIONS = "/v1/revocations"
+REVOKED_STATES = ("revoked", "revoking")
 
 
 def ca(folder: str | None, days: int, force: bool, form: str) -> None:
     """Create a certificate authority (CA).
 
-    Writes ca.pem and ca-key.pem. Keep the key on this host: anyone who has it can issue certificates. Only its owner
-    can read it. You can also use a CA from openssl or docker-machine under the same file names.
+    In an installation's folder, writes it to certs/, where the installation's key encrypts all private keys.
+
+    Elsewhere, writes ca.pem and ca-key.pem. Keep the key on this host: anyone who has it can issue certificates. Only
+    its owner can read it. You can also use a CA from openssl or docker-machine under the same file names.
 
     \b
     Examples:
       skep certs ca
       skep certs ca --dir /srv/certs --days 1825
     """
-    place = _open_folder(folder)
+    place = open_certificates(folder, for_new_ca=True)
     made = place.make_ca(time.time(), days, force=force)
     _report([made], form, "made the CA")
+    _advise(place, "The next `skep install` gives the CA to the servers.")
 
 
 def server(
@@ -51,6 +55,9 @@ def server(
     written to the subdirectory NAME. Pass --also-client for swarm-cluster-state-manager, which uses one certificate as
     both server and client.
 
+    `skep install` creates the certificate of an installation's servers, with the installation's NAME. Create it
+    yourself only to add an --address.
+
     \b
     Examples:
       skep certs server node-1 --address 10.0.0.1
@@ -63,8 +70,9 @@ def server(
 def client(name: str, role: str, folder: str | None, days: int, force: bool, form: str) -> None:
     """Create a client certificate.
 
-    The files are written to the subdirectory NAME, which you can use as DOCKER_CERT_PATH. In skep, an admin has full
-    access and a viewer has read-only access. Docker Engines ignore the role and give every client full access.
+    The files are written to the subdirectory NAME, which you can use as DOCKER_CERT_PATH. In an installation, its key
+    is encrypted, and `skep certs export` writes the client's copy. In skep, an admin has full access and a viewer has
+    read-only access. Docker Engines ignore the role and give every client full access.
 
     \b
     Examples:
@@ -84,104 +92,112 @@ def _make(
     force: bool,
     form: str,
 ) -> None:
-    place = _open_folder(folder)
+    place = open_certificates(folder)
     asked = wanted(name, tuple(Use(use) for use in uses), role, addresses)
     made = place.make(name, asked, time.time(), days, force=force)
     _report([made], form, "made")
+    export = f"`skep certs export {name} ~/{name} --pem` writes the files to hand over."
+    _advise(place, "Run `skep install` to give it to the servers." if "server" in uses else export)
 
 
 def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: str) -> None:
     """Renew certificates with new keys.
 
-    Without NAME, renews all certificates except the CA. Each keeps its addresses and role, and its validity period
-    starts again. If any certificate cannot be renewed, nothing is changed.
+    Without NAME, renews all certificates except the CA and those that an installation's folder has revoked. Each
+    keeps its addresses and role, and its validity period starts again. If any cannot be renewed, nothing is changed.
 
     \b
     Examples:
       skep certs renew
       skep certs renew ann node-1
     """
-    place = _open_folder(folder)
+    place = open_certificates(folder)
     made = place.renew(names, time.time(), days or 0)
-    _report(made, form, "renewed", f"There are no certificates in {place.path}.")
+    _report(made, form, "renewed", f"There are no certificates to renew in {place.path}.")
+    if made:
+        _advise(place, "Export the clients' certificates again, and run `skep install` for the servers' one.")
 
 
-def export(name: str, file: str | None, folder: str | None, force: bool, form: str) -> None:
-    """Export a client certificate for a browser.
+def export(name: str, file: str | None, pem: bool, folder: str | None, force: bool, form: str) -> None:
+    """Export a client certificate for a browser or another computer.
 
     Writes the certificate and its key to a PKCS #12 file, NAME.p12 by default, and prints the file's random password.
-    Import the file into a browser to use the web page over TLS.
+    Import the file into a browser to use the web page over TLS. With --pem, FILE is a directory for --cert-path.
 
     \b
     Examples:
       skep certs export ann
+      skep certs export ann ~/ann --pem
       skep certs export dashboard /srv/share/dashboard.p12
     """
+    place = open_certificates(folder)
+    if pem:
+        directory = absolute(file or name)
+        place.export_pem(name, directory, time.time(), force=force)
+        emit({"name": name, "path": str(directory)}, form, lambda: [f"exported {name} to {directory}"])
+        return
     path = absolute(file or f"{name}.p12")
     password = "-".join(secrets.token_hex(2) for _ in range(6))
-    _open_folder(folder).export(name, path, password, time.time(), force=force)
+    place.export(name, path, password, time.time(), force=force)
     view = {"name": name, "path": str(path), "password": password}
     emit(view, form, lambda: [f"exported {name} to {path}", f"password: {password}"])
 
 
-def revoke(client: Client, name: str, undo: bool, folder: str | None, form: str) -> None:
-    """End the access of a client on all servers.
-
-    The servers refuse every certificate with this name, also renewed ones, and close its streams and terminals within
-    seconds. Give a replacement another name. Docker Engines that trust the same CA still accept the certificates.
-
-    \b
-    Examples:
-      skep certs revoke ann
-      skep certs revoke ann --undo
-    """
-    if undo:
-        ended = client.delete(f"{REVOCATIONS}?name={quoted(name)}")
-        emit(ended, form, lambda: [f"the certificates of {plain(name)} are accepted again"])
-        return
-    place = _open_folder(folder)
-    try:
-        made = client.post(REVOCATIONS, {"name": name})
-    except ServerRefusalError as error:
-        if error.status == 404:
-            raise CommandError("nothing was revoked, because the server is too old: upgrade all servers") from error
-        raise
-    emit(made, form, lambda: [f"revoked all certificates of {plain(name)}"])
-    flush()
-    if not os.path.isdir(place.path / name):  # noqa: PTH112 - Path.is_dir raises if the folder is closed
-        sys.stderr.write(f"{place.path} has no certificate of this name. Check the spelling: it must match exactly.\n")
-
-
-def revoked(client: Client, form: str) -> None:
-    """List the names whose certificates are revoked.
-
-    \b
-    Examples:
-      skep certs revoked
-    """
-    found = client.get(REVOCATIONS)
-    rows = tuple(
-        (plain(revocation["name"]), moment(revocation["whenSeconds"]), plain(revocation["who"])) for revocation in found
-    )
-    emit(found, form, lambda: show(Table(("NAME", "REVOKED", "BY"), rows), "No certificates are revoked."))
-
-
-def ls(folder: str | None, within_days: int | None, form: str) -> None:
+def ls(folder: str | None, within_days: int | None, form: str, **connection: str | None) -> None:
     """List certificates with their roles and expiry dates.
 
-    With --check, exits 1 if a certificate is unusable or expires within DAYS.
+    Asks a server which names are revoked. Without its answer, a client's certificate is `unchecked`.
+    With --check, exits 1 if a certificate that is not revoked is unusable or expires within DAYS.
 
     \b
     Examples:
       skep certs ls
       skep certs ls --check 30
     """
-    place = _open_folder(folder)
+    state_dir = connection["state_dir"]
+    place = open_certificates(folder or (state_dir and f"{state_dir}/{CERTS}"))
     now_s = time.time()
     found = [_view(listed, now_s) for listed in place.listed(now_s)]
+    if any("client" in certificate["use"] for certificate in found):
+        on_servers, installation = ask_servers(connection)
+        if isinstance(place, InstalledCertificates):
+            installation = place.installation
+        in_folder = revoked_names(installation) if installation else None
+        found = [_with_revocation(certificate, on_servers, in_folder) for certificate in found]
     emit(found, form, lambda: show(certificates(found), f"There are no certificates in {place.path}."))
+    if found and isinstance(place, InstalledCertificates):
+        _warn_of_settings(place)
     if within_days is not None:
-        _check(found, within_days)
+        _check([certificate for certificate in found if certificate["state"] not in REVOKED_STATES], within_days)
+
+
+def _with_revocation(certificate: View, on_servers: frozenset[str] | None, in_folder: frozenset[str] | None) -> View:
+    """Add to a client's certificate whether its name is revoked.
+
+    `on_servers` is None if no server has answered, and `in_folder` is None without an installation.
+    """
+    name = certificate["name"]
+    if "client" not in certificate["use"]:
+        return certificate
+    command = f"run `skep certs revoke {name}`"
+    if on_servers is not None and name in on_servers:
+        is_lasting = in_folder is None or name in in_folder
+        detail = "" if is_lasting else f"not in the folder, so a rebuild accepts it: to prevent that, {command}"
+        return {**certificate, "revoked": True, "state": "revoked", "detail": detail}
+    seen = {**certificate, "revoked": None if on_servers is None else False}
+    if in_folder and name in in_folder:
+        why = "no server has answered" if on_servers is None else f"the servers still accept it: {command}"
+        return {**seen, "state": "revoking", "detail": f"revoked in the folder, but {why}"}
+    if on_servers is None and certificate["state"] == "valid":
+        details = (certificate["detail"], "no server has said whether it is revoked")
+        return {**seen, "detail": "; ".join(filter(None, details))}
+    return seen
+
+
+def _state(certificate: View) -> str:
+    """The column STATE. In JSON, `state` stays `valid` without a server's answer, and `revoked` is null."""
+    is_unchecked = certificate["state"] == "valid" and certificate.get("revoked", False) is None
+    return "unchecked" if is_unchecked else str(certificate["state"])
 
 
 def certificates(found: Iterable[View]) -> Table:
@@ -194,7 +210,7 @@ def certificates(found: Iterable[View]) -> Table:
             ",".join(certificate["addresses"]),
             _day(certificate["expiresSeconds"]),
             str(certificate["daysLeft"]) if certificate["expiresSeconds"] else "",
-            certificate["state"],
+            _state(certificate),
             certificate["detail"],
         )
         for certificate in found
@@ -259,5 +275,16 @@ def _day(seconds: float) -> str:
     return time.strftime("%Y-%m-%d", time.gmtime(seconds)) if seconds else ""
 
 
-def _open_folder(folder: str | None) -> CertificateFolder:
-    return CertificateFolder(absolute(folder or state_dir(os.environ, os.getuid()) / "certs"))
+def _advise(place: CertificateFolder, step: str) -> None:
+    """Tell the user of an installation's CA the next step."""
+    if isinstance(place, InstalledCertificates):
+        note(f"Commit {display_path(place.path)}/. {step}")
+        _warn_of_settings(place)
+
+
+def _warn_of_settings(place: InstalledCertificates) -> None:
+    """Say so if skep.toml keeps the servers from accepting these certificates."""
+    if brings_tls_files(place.installation):
+        note(f"The servers do not trust this CA until you remove {', '.join(TLS_FILES)} from skep.toml.")
+    elif not tls_listen(place.installation):
+        note('The servers have no TLS port: put tls_listen = ":2476" at the top of skep.toml, and install.')

@@ -18,6 +18,7 @@ from skep.cli.install.source import Handover, converted_files, ignore_warnings, 
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, plain, say
 from skep.installation.builds.builder import FolderBuilder
+from skep.installation.certificates import InstalledCertificates
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.ignored import ignored_parts
@@ -87,7 +88,7 @@ def install(
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder)
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
-        has_changes = _run_installer(folder, settings, outside, allowed, is_dry=dry_run)
+        has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
@@ -158,18 +159,24 @@ def _ending_with_domains(leader: ApiLeader) -> Iterator[None]:
 
 
 def _run_installer(
-    folder: Folder, settings: FolderSettings, outside: Surroundings, allowed: Consent, *, is_dry: bool
+    secrets: Secrets, settings: FolderSettings, outside: Surroundings, allowed: Consent, *, is_dry: bool
 ) -> bool:
     """Run the install, and return whether it had work to do.
 
-    If the marker has changed, the user is asked to commit it, also after a failure.
+    If the marker has changed, the user is asked to commit it, also after a failure. A new certificate of the servers
+    is stored only then, so that a refused install leaves the folder alone.
     """
+    folder = secrets.folder
     before = folder.marker
     try:
         return asyncio.run(Installer(folder, settings, outside, allowed, is_dry=is_dry).run())
     finally:
         if folder.marker != before:
             commit = "Unless this is a rehearsal, commit" if allowed.restore else "Commit"
+            if settings.new_certificate:
+                certificates = InstalledCertificates(secrets)
+                certificates.save_server_pair(settings.new_certificate)
+                say(f"{commit} {display_path(certificates.path)}/, which has a new certificate for the servers.")
             say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which records this install.")
 
 
