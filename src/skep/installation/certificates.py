@@ -52,6 +52,7 @@ def tls_listen(folder: Folder) -> str:
 
 
 def revoked_path(folder: Folder) -> Path:
+    """The file of the revoked names, which may be missing."""
     return folder.path / CERTS / REVOKED_FILE
 
 
