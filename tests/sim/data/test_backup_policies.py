@@ -32,7 +32,7 @@ async def test_a_policy_restarts_nothing_and_its_plan_names_the_outage(shop: Bac
     tasks, version = shop.tasks(), shop.swarm.services.named("shop_db").version
     shop.set_policy(schedule="@yearly")
     [note] = (await shop.deploy()).notes
-    assert note.startswith(f"volume {VOLUME} is backed up to offsite every ")
+    assert note.startswith(f"volume {VOLUME} is backed up to offsite at ")
     assert "stops shop_db" in note
     assert (await shop.deploy()).notes == ()
     await shop.sim.apply(mounted(To="offsite", Schedule="@yearly"))

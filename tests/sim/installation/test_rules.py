@@ -58,6 +58,16 @@ def test_a_second_manager_of_a_running_site_moves_its_state() -> None:
     assert f"move skep's state into the Swarm, where the managers share it from now on: {A}" in site.output
 
 
+def test_the_restarts_of_the_servers_share_a_line() -> None:
+    site = installed()
+    site.settings = {"log_level": "debug"}
+    site.install(is_dry=True)
+    assert site.output.splitlines() == [
+        f"back up skep's state: {A}",
+        f"restart the server with the new settings, one at a time: {B}, {C}, {A}",
+    ]
+
+
 def test_the_stamp_has_a_line_only_if_nothing_else_is_shown() -> None:
     site = installed()
     site.stack = "shop:2"

@@ -1,6 +1,7 @@
 """Words the plan of an install."""
 
 from collections.abc import Iterator
+from itertools import groupby
 
 from skep.model.installation import HostState, Membership, why_not_up
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
@@ -39,11 +40,13 @@ def plan_lines(survey: InstallationSurvey, plan: InstallPlan, *, has_other_work:
     The stamp has a line only if the install would otherwise ask without showing any work.
     """
     lines = []
-    for step in plan.steps:
+    for act, steps in groupby(plan.steps, lambda step: step.act):
         hosts_by_text: dict[str, list[str]] = {}
-        for address, text in _changes(survey, plan, step):
+        for address, text in (change for step in steps for change in _changes(survey, plan, step)):
             hosts_by_text.setdefault(text, []).append(address)
-        lines += [f"{text}: {', '.join(hosts)}" for text, hosts in hosts_by_text.items()]
+        for text, hosts in hosts_by_text.items():
+            pace = ", one at a time" if act in (Act.REPAIR, Act.UPDATE) and len(hosts) > 1 else ""
+            lines.append(f"{text}{pace}: {', '.join(hosts)}")
     if lines or has_other_work:
         return lines
     stamped = (", ".join(step.hosts) for step in plan.steps if step.act is Act.STAMP)
