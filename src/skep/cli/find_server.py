@@ -70,9 +70,9 @@ def _servers_of_folder() -> Client | None:
     try:
         if (found := find_marker(Path())) is None:
             return None
-        from skep.installation.folder import Folder  # noqa: PLC0415 - the readers of specs
+        from skep.installation.managers import manager_logins  # noqa: PLC0415 - the reader of YAML
 
-        logins = Folder(*found).manager_logins()
+        logins = manager_logins(*found)
     except SkepError as error:
         raise CommandError(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
     path, marker = found

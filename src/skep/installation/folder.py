@@ -9,7 +9,6 @@ from skep.installation.machines import FolderHost, read_hosts
 from skep.installation.marker import Marker, damaged, find_marker, read_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
-from skep.model.state import Role
 from skep.model.user_text import decode
 from skep.specs.endpoints import SshTarget, is_address, ssh_target
 from skep.specs.parse import SourceFile
@@ -71,7 +70,7 @@ class Folder:
 
     def hosts(self) -> tuple[FolderHost, ...]:
         """The hosts in machines.yaml: at least one manager, then the workers. InvalidError lists all faults."""
-        return read_hosts(self.machines(), self.marker.name, strict=True)
+        return read_hosts(self.machines(), self.marker.name)
 
     def installed_hosts(self) -> dict[str, SshTarget]:
         """The logins to the hosts that have files of skep's, listed or not. Raises InvalidError."""
@@ -79,11 +78,6 @@ class Folder:
             if all(map(is_address, self.marker.hosts)):
                 return {address: ssh_target(str(login)) for address, login in self.marker.hosts.items()}
         raise damaged(self.path / MARKER_FILE, "hosts")
-
-    def manager_logins(self) -> list[SshTarget]:
-        """This computer's SSH logins to the managers, which run the servers. Checks and loads less than `hosts`."""
-        hosts = read_hosts(self.machines(), self.marker.name, strict=False)
-        return [host.target for host in hosts if host.role is Role.MANAGER]
 
 
 def display_path(path: Path) -> str:

@@ -39,10 +39,10 @@ class _Membership(Properties):
     cluster: str = ""
 
 
-def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost, ...]:
+def read_hosts(file: SourceFile, name: str) -> tuple[FolderHost, ...]:
     """The hosts of the installation `name`, managers first. InvalidError lists all faults.
 
-    `strict` also checks the flavor's other properties, which loads its plugin. Groups of other plugins have no hosts.
+    Groups of other plugins have no hosts.
     """
     groups, unread = parse.read([file], Kind.GROUP)
     faults = list(unread)
@@ -51,8 +51,7 @@ def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost
         if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
             found = list(_address_faults(parsed.spec, hosts))
             hosts += _hosts(parsed.spec, name, found)
-            if strict:
-                found += _flavor_faults(parsed.spec.flavor)
+            found += _flavor_faults(parsed.spec.flavor)
             faults += [_located(fault, parsed) for fault in dict.fromkeys(found)]
     if not faults and not any(host.role is Role.MANAGER for host in hosts):
         faults.append(Fault(f"needs the group {name}, with {HOSTS_PLUGIN} and at least one manager", file=file.name))

@@ -5,18 +5,15 @@ from dataclasses import dataclass, field, replace
 
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.spec import Key, Kind, Spec
+from skep.specs.file_reader import documents_of, read_file
 from skep.specs.group import GroupDocument
-from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
+from skep.specs.json_reader import Lines, Node, Shape
 from skep.specs.stack_schema import read_stack_document
 from skep.specs.validation import ambiguous_modes, bind
 from skep.specs.workload import WorkloadDocument
-from skep.specs.yaml_reader import read_yaml
 
 DOCUMENTS_MAX = 1_000
 """Documents per apply. Each one costs a write and a reconcile."""
-
-_STACK = '{"Kind":"stack",'
-"""The start of a stack as `stack.request_text` writes it."""
 
 _FIELDS_BY_KIND = {"group": frozenset({"id", "properties"}), "workload": frozenset({"name", "image", "count"})}
 _UNKNOWN_KIND = "is not a group (ID, Properties), a workload (Name, Image, Count) or a stack file (services)"
@@ -117,11 +114,11 @@ def require_one(keys: Sequence[Key], if_generation: int | None) -> None:
 
 def _outcome(file: SourceFile) -> _Outcome:
     """Parse one file. On a line that the reader has already rejected, the schema's faults are dropped."""
-    reading = _read(file)
+    reading = read_file(file.name, file.text)
     unread = {fault.line for fault in reading.faults}
     parsed: list[ParsedSpec] = []
     faults = list(reading.faults)
-    documents = list(_documents(reading))
+    documents = list(documents_of(reading))
     for node in documents:
         spec, schema_faults = _spec(node)
         faults += [fault for fault in schema_faults if fault.line not in unread]
@@ -140,42 +137,6 @@ def _with_file(file: SourceFile, faults: Sequence[Fault]) -> tuple[Fault, ...]:
 
 def _of_another_kind(file: SourceFile, told: str, line: int, kind: Kind | None) -> Fault:
     return Fault(f"is a {told}, but only a {kind} is accepted here", file=file.name, line=line)
-
-
-def _read(file: SourceFile) -> Reading:
-    """Read a file as JSON if its name or first character says so, otherwise as YAML. Flow YAML starts like JSON."""
-    text = file.text.removeprefix("\ufeff")
-    if text.startswith(_STACK):
-        return read_json(text)  # It carries configs and secrets, so only the size limit of a request applies.
-    if len(text) > TEXT_MAX:
-        return Reading(faults=[Fault(f"a file may have at most {TEXT_MAX} characters, not {len(text)}")])
-    if any("\ud800" <= char <= "\udfff" for char in text):
-        return Reading(faults=[Fault("the file is not UTF-8 text")])
-    named = file.name.lower().endswith(".json")
-    if named or text.lstrip()[:1] in ("{", "["):
-        reading = read_json(text)
-        if named or not reading.faults:
-            return reading
-        return _likelier(reading, read_yaml(text))
-    return read_yaml(text)
-
-
-def _likelier(as_json: Reading, as_yaml: Reading) -> Reading:
-    """Choose the reader that got further: quoted keys and a missing comma are broken JSON, bare keys are YAML."""
-    return as_yaml if not as_yaml.faults or _last_line(as_yaml) > _last_line(as_json) else as_json
-
-
-def _last_line(reading: Reading) -> int:
-    return max(fault.line for fault in reading.faults)
-
-
-def _documents(reading: Reading) -> Iterator[Node]:
-    """The documents of a file. A top-level list counts as several documents."""
-    for document in reading.documents:
-        if document.shape is Shape.LIST:
-            yield from document.items
-        elif document.shape is not Shape.NULL:
-            yield document
 
 
 def _spec(node: Node) -> tuple[Spec | None, list[Fault]]:

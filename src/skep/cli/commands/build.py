@@ -13,6 +13,7 @@ from skep.cli.polling import reject_stale
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
+from skep.installation.managers import manager_logins
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import stack_reader
@@ -44,7 +45,7 @@ def build(stack: str | None, path: str | None) -> None:
     builder = FolderBuilder(folder, builds, terminal, secrets.key.digest, builder=settings.builder, again=True)
     with interruptible(), asking_to_commit(folder, builder):
         asyncio.run(_build_on_a_host(folder, builder, terminal))
-        with closing(installed_servers(folder.manager_logins())) as client:
+        with closing(installed_servers(manager_logins(folder.path, folder.marker))) as client:
             client.on_stale = reject_stale
             copy_builds(client, folder.marker.name, _chosen(read(), stack))
     say(f"Nothing was deployed. {'A push' if settings.source else '`skep install`'} deploys a new build.")
