@@ -11,10 +11,14 @@ from pathlib import Path
 import pytest
 
 from skep.api.listeners.unix_sockets import caller_uid
-from skep.cli import ssh_client
+from skep.cli import server_list, ssh_client
 from skep.cli.completion import complete_names
 from skep.cli.find_server import find_client
+from skep.cli.install import servers
+from skep.cli.install.leader import ApiLeader
+from skep.cli.install.machines import Machines
 from skep.installation.folder import Folder
+from skep.installation.server_settings import FolderSettings
 from skep.system.server_socket import SUDO_NAME
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
@@ -23,6 +27,7 @@ from tests.cli.shell import PROGRAM, Shell, run_skep
 from tests.cli.ssh_host import SshHost, ssh_host
 from tests.cli.terminal import Terminal
 from tests.cli.test_process import SERVER_CODE
+from tests.e2e.waiting import eventually
 from tests.installation.folders import make_folder, use_home
 from tests.other_user import as_somebody_else
 from tests.server_thread import DEADLINE_S
@@ -114,6 +119,21 @@ def test_ssh_prompts_once_if_no_login_works_without(host: SshHost) -> None:
         terminal.expect("Enter passphrase")
         terminal.type("sesame\r")
         assert (terminal.exit_code(), host.logins) == (0, 1)
+
+
+def test_an_install_logs_in_to_one_server_for_all_its_requests(
+    host: SshHost, folder: Folder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server_list, "HEAD_START_S", DEADLINE_S)
+    monkeypatch.setattr(servers, "ANNOUNCE_S", DEADLINE_S)
+    first, second, third = (listed.target for listed in folder.hosts())
+    machines = Machines("prod", folder.machines(), lambda *_: None, adopt=False)
+    with closing(ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", False)) as leader:
+        leader.begin_login(first)
+        eventually(lambda: host.logins, 1)
+        leader.announce([second, first])
+        leader.announce([third, second, first])
+    assert host.logins == 1
 
 
 def test_missing_servers_name_the_install(host: SshHost, folder: Folder, tmp_path: Path) -> None:

@@ -31,7 +31,12 @@ def named_servers(text: str, cert_path: str) -> Client:
 
 def installed_servers(targets: Iterable[SshTarget], advice: str = "") -> Client:
     """The client for root's servers on these hosts, of which there must be one. It logs in at its first request."""
-    return ServerList([SshClient(ssh_endpoint(target), is_installed=True) for target in targets], advice=advice)
+    return ServerList([installed_server(target) for target in targets], advice=advice)
+
+
+def installed_server(target: SshTarget) -> SshClient:
+    """The client for root's server on one host."""
+    return SshClient(ssh_endpoint(target), is_installed=True)
 
 
 def _server(name: str, cert_path: str) -> Client:

@@ -11,7 +11,6 @@ import json
 import os
 import socket
 import struct
-import subprocess
 import sys
 import threading
 from collections.abc import Callable
@@ -147,21 +146,19 @@ class _Channel:
 def serve(named: str, as_root: bool) -> None:
     """Connect each channel to the socket `named`, or to the one that `skep` would use here. Ends with its input.
 
-    With `as_root`, or if the user may not open the socket, the relay starts again under sudo.
+    If the user may not open the socket, the relay starts again under sudo. With `as_root`, it runs as root already.
     """
     uid = os.getuid()
     sudo_fault = ""
     if sys.argv[1:]:  # the second start, under sudo
         uid = int(sys.argv[1])
         named = sys.argv[2]
-    elif uid:
-        for_root = named if as_root else _closed_socket(named)
-        if for_root is not None:
-            sudo_fault = _restart_as_root(for_root)
+    elif uid and (for_root := _closed_socket(named)) is not None:
+        sudo_fault = _restart_as_root(for_root)
     relay = Relay(sys.stdin.buffer, sys.stdout.buffer)
 
     def open_channel(_kind: int, number: int, _data: bytes) -> None:
-        opened = ("the server runs as root", True) if as_root and sudo_fault else _open(named, uid, as_root)
+        opened = _open(named, uid, as_root)
         if isinstance(opened, socket.socket):
             relay.attach(number, opened)
         else:
@@ -185,16 +182,24 @@ def _closed_socket(named: str) -> str | None:
 
 def _restart_as_root(named: str) -> str:
     """Replace this process with a relay under sudo. Returns only if sudo refuses, with the end of a message."""
+    import subprocess  # noqa: PLC0415 - few logins get here, and all would wait for the import
+
     python = ["sudo", "-n", sys.executable, "-ISc"]
     try:
         trial = subprocess.run([*python, "pass"], stdin=subprocess.DEVNULL, capture_output=True, check=False)
         if trial.returncode == 0:
             os.write(1, b"\n" + AGAIN)
             os.execvp("sudo", [*python, LOADER, str(os.getuid()), named])
-        words = trial.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        words = trial.stderr.decode(errors="replace")
     except OSError as error:
         words = f"sudo: {error.strerror}"
-    return f". This login cannot use sudo without a password ({words})"
+    return sudo_refusal(words)
+
+
+def sudo_refusal(words: str) -> str:
+    """The end of a message about a login that sudo has refused with these words."""
+    last_line = words.strip().rpartition("\n")[2]
+    return f". This login cannot use sudo without a password ({last_line})"
 
 
 def _open(named: str, uid: int, as_root: bool) -> socket.socket | tuple[str, bool]:

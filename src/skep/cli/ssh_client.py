@@ -56,11 +56,19 @@ REMOTE_COMMAND = f"python3 -ISc '{relay.LOADER}'"
 _PROGRAM = """
 if sys.version_info < (3, 8):
     sys.exit("skep needs Python 3.8 or newer there, not %d.%d" % sys.version_info[:2])
+import os
+if {as_root} and os.getuid() and not sys.argv[1:]:
+    os.write(1, {again!a})
+    try:
+        os.execvp("sudo", ["sudo", "-n", sys.executable, "-ISc", {loader!a}, str(os.getuid()), {path!a}])
+    except OSError as error:
+        sys.exit("sudo: " + error.strerror)
 for name, source in {modules!a}:
     module = sys.modules[name] = type(sys)(name)
     exec(compile(source, name, "exec"), vars(module))
 module.serve({path!a}, {as_root})
 """
+"""Runs the relay. For root's server it first starts again under sudo, so that the modules are loaded only once."""
 
 
 class SshClient(Client):
@@ -94,6 +102,11 @@ class SshClient(Client):
     @property
     def may_prompt(self) -> bool:
         return bool(self.login_s) and not (self._is_quiet or self._defers_prompts) and _has_terminal()
+
+    def begin_login(self) -> None:
+        """Start the login without waiting for it. The first request reports a failure."""
+        with suppress(OSError):
+            self._current_session()
 
     def allow_prompts(self) -> bool:
         with self._lock:
@@ -252,7 +265,10 @@ def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str
 def _program(path: str, as_root: bool) -> bytes:
     """One line that runs the relay."""
     modules = [(one.__name__, Path(str(one.__file__)).read_text("utf-8")) for one in (user_text, server_socket, relay)]
-    return f"{_PROGRAM.format(modules=modules, path=path, as_root=as_root)!a}\n".encode()
+    program = _PROGRAM.format(
+        modules=modules, path=path, as_root=as_root, again=b"\n" + relay.AGAIN, loader=relay.LOADER
+    )
+    return f"{program!a}\n".encode()
 
 
 class _Session:
@@ -271,6 +287,7 @@ class _Session:
         self._echo = None if is_quiet else TerminalEcho()
         self._numbers = itertools.count()
         self._refusal: OSError | None = None
+        self._has_called_sudo = False
         command = login_command(target, REMOTE_COMMAND, is_quiet=is_quiet)
         # A file, because a proxy command or a master that outlives ssh would keep a pipe open.
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - `_run` closes it
@@ -354,6 +371,7 @@ class _Session:
                 self.settled.set()
                 return ""
             if line == relay.AGAIN:
+                self._has_called_sudo = True
                 send_program()
             else:
                 printed = (printed + line)[-WORDS_BYTES:]
@@ -369,6 +387,8 @@ class _Session:
             return f"ssh ended: {words.splitlines()[-1]}" if words else "ssh ended"  # earlier lines are from the login
         if code == SSH_FAILED or code < 0:
             return words or "ssh ended without a message"
+        if self._has_called_sudo:
+            return "the server runs as root" + relay.sudo_refusal(words)
         if code == NOT_FOUND:
             return f"the host needs python3 in the PATH of non-interactive logins: {words}"
         return f"the login cannot run python3 (exit code {code}): {words or printed or 'no output'}"

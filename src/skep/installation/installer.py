@@ -35,7 +35,7 @@ class Installer:
         self._is_dry = is_dry
         self._listed = folder.hosts()
         self._wanted = self._read_wanted()
-        self._visit = HostVisit(folder, outside.connect, outside.holder, locks=not is_dry)
+        self._visit = HostVisit(folder, outside.connect, outside.holder, locks=not is_dry, on_locked=self._begin_login)
         self._targets = self._visit.targets
         self._states = self._visit.states
 
@@ -95,6 +95,14 @@ class Installer:
             await asyncio.sleep(POLL_S)
             await self._visit.examine_again()
         return self._survey()
+
+    def _begin_login(self, address: str) -> None:
+        """Log in to the first manager's server while the hosts are examined.
+
+        The host has just accepted this computer, so a locked or wrong key causes no further denial.
+        """
+        if self._wanted.swarm_id and address == self._wanted.managers[0]:
+            self._outside.leader.begin_login(self._targets[address])
 
     def _may_visit_unlisted(self, survey: InstallationSurvey) -> bool:
         """Whether to visit the hosts that the installation once had, and machines.yaml no longer lists.

@@ -69,6 +69,9 @@ class Leader(Protocol):
     Calls block. Hosts that are `skipped` are neither added nor awaited.
     """
 
+    def begin_login(self, server: SshTarget) -> None:
+        """Start the login to a server, which the later calls then prefer. Neither waits nor raises."""
+
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
 

@@ -1,6 +1,6 @@
 """Finds, locks and examines the hosts of an installation, for one command."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 
 from skep.installation.folder import Folder
@@ -16,14 +16,24 @@ class HostVisit(AsyncExitStack):
     """One command's logins to the hosts, their locks, and the states that it has read.
 
     It keeps the logins and locks until its block ends. Each address of `targets` has a state or an error.
+    `on_locked` gets the address of each host that has been locked, before that is examined.
     """
 
-    def __init__(self, folder: Folder, connect: Connect, holder: str, *, locks: bool) -> None:
+    def __init__(
+        self,
+        folder: Folder,
+        connect: Connect,
+        holder: str,
+        *,
+        locks: bool,
+        on_locked: Callable[[str], None] = lambda address: None,
+    ) -> None:
         super().__init__()
         self.folder = folder
         self._connect = connect
         self._holder = holder
         self._locks = locks
+        self._on_locked = on_locked
         self.targets: dict[str, SshTarget] = {}
         self.hosts: dict[str, Host] = {}
         self.states: dict[str, HostState] = {}
@@ -76,6 +86,7 @@ class HostVisit(AsyncExitStack):
         try:
             if locks:
                 await self.enter_async_context(self.hosts[address].lock(self._holder))
+                self._on_locked(address)
             self.states[address] = await self.hosts[address].examine()
         except (UnavailableError, RejectedError) as error:
             self.states.pop(address, None)

@@ -209,6 +209,9 @@ class Site:
         machines_differ = not servers or self._groups(skipped) != self.applied
         return Preview({}, machines_differ, self.stack != self.deployed, self.is_settled)
 
+    def begin_login(self, server: SshTarget) -> None:
+        pass
+
     def announce(self, servers: Sequence[SshTarget]) -> None:
         self.point("", "announce", "before")
 

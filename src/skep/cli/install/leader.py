@@ -7,7 +7,7 @@ from skep.cli.client import Client, is_outage
 from skep.cli.command_table import WAIT_S
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
-from skep.cli.find_server import installed_servers
+from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
@@ -17,6 +17,8 @@ from skep.cli.install.source import Handover
 from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
 from skep.cli.output import plain
 from skep.cli.polling import reject_stale
+from skep.cli.server_list import ServerList
+from skep.cli.ssh_client import SshClient
 from skep.cli.url_wait import probed_views
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
@@ -43,6 +45,9 @@ class ApiLeader:
     pull: bool = field(default=False, kw_only=True)
     handover: Handover = field(default_factory=Handover, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
+    _logins: dict[SshTarget, SshClient] = field(default_factory=dict)
+    """One for each server, which all `_clients` share."""
+    _preferred: SshTarget | None = None
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store that had no server to tell its names before the plan."""
@@ -52,13 +57,23 @@ class ApiLeader:
     _delivered_by: Client | None = None
 
     def close(self) -> None:
-        for client in self._clients.values():
-            client.close()
+        for login in self._logins.values():
+            login.close()
+
+    def begin_login(self, server: SshTarget) -> None:
+        self._preferred = server
+        self._login(server).begin_login()
+
+    def _login(self, server: SshTarget) -> SshClient:
+        if server not in self._logins:
+            self._logins[server] = installed_server(server)
+        return self._logins[server]
 
     def _client(self, servers: Sequence[SshTarget]) -> Client:
         key = frozenset(servers)
         if key not in self._clients:
-            client = installed_servers(servers)
+            in_order = sorted(servers, key=lambda server: server != self._preferred)
+            client = ServerList([self._login(server) for server in in_order])
             self._clients[key] = client
             client.on_stale = reject_stale
             client.announces_waits = False
