@@ -102,9 +102,13 @@ def writer_of(files: Mapping[str, bytes]) -> str:
 HOLD_LOCK = (
     "umask 077; mkdir -p /run/skep-install && cd /run/skep-install && exec 9>lock || exit; "
     f"flock -w 5 9 || {{ echo >&2; cat holder >&2; exit {REFUSED}; }}; "
-    'printf %s "$1" >holder && printf %s "$2" >token && echo "$2" || exit; while read -r -t "$3"; do :; done'
+    'printf %s "$1" >holder && printf %s "$2" >token || exit; '
+    'if flock -n step true; then echo "$2 idle"; else echo "$2 busy"; fi; while read -r -t "$3"; do :; done'
 )
 """Takes the host's lock, prints the token, and keeps the lock while lines keep arriving on stdin.
+
+The token is followed by `busy` if a script of an earlier holder still runs, and otherwise by `idle`. No such script can
+start later, because it would find the new token.
 
 It is for bash. Its arguments are the holder, the token, and the seconds of silence that end the lock.
 """
@@ -208,43 +212,52 @@ for i in "${!words[@]}"; do
 done
 END
 }
+engine_facts() {
+    root=
+    if has_docker; then
+        info=$(timeout 30 docker info --format '{{println .DockerRootDir}}{{json .Swarm}}' 2>&1)
+        root=$(printf '%s\n' "$info" | grep -m1 ^/)
+        tell engine printf %s "${info:-docker info did not respond}"
+        case $info in *'"ControlAvailable":true'*) tell stores stores ;; esac
+    fi
+    tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
+}
+host_facts() {
+    tell architecture uname -m
+    tell bits getconf LONG_BIT
+    tell glibc getconf GNU_LIBC_VERSION
+    tell python python_version
+    [ -x $python ] || tell offered_python offered_python
+    tell systemd yes_if test -d /run/systemd/system
+    tell git yes_if has_git
+    tell source ls -d $top/setups/*/$age_key* $source_cache
+    tell host_keys host_keys
+    tell authorized grep -a " $mark\$" "$(keys_file)"
+    tell key ssh-keygen -y -P '' -f $top/ssh/key
+    [ ! -s $top/ssh/config ] || [ ! -s $top/ssh/known_hosts ] || tell logins cat $top/ssh/logins.json
+    tell stamp cat $top/stamp.json
+    tell builds builds
+    tell setup setup $top/current
+    tell last_up setup $top/last-up
+    tell running yes_if is_running
+    tell enabled property UnitFileState
+    tell view view
+    tell database database
+    tell moving yes_if test -e $top/moving
+    case $(readlink $top/current) in $top/setups/*) ;; *) tell taken yes_if test -e $top/current ;; esac
+    tell other_servers other_servers
+    tell controller grep -E '^\s*controller\s*=' $data/skep.toml
+    if ! has_own_unit && [ -s "$(property FragmentPath 2>/dev/null)" ] || has_other_unit; then
+        tell unit systemctl show skep.service --property User,MainPID,FragmentPath
+        case $(property User) in "" | root | 0) tell unit_settings unit_settings ;; esac
+    fi
+}
 
-tell architecture uname -m
-tell bits getconf LONG_BIT
-tell glibc getconf GNU_LIBC_VERSION
-tell python python_version
-[ -x $python ] || tell offered_python offered_python
-tell systemd yes_if test -d /run/systemd/system
-tell git yes_if has_git
-tell source ls -d $top/setups/*/$age_key* $source_cache
-tell host_keys host_keys
-tell authorized grep -a " $mark\$" "$(keys_file)"
-tell key ssh-keygen -y -P '' -f $top/ssh/key
-[ ! -s $top/ssh/config ] || [ ! -s $top/ssh/known_hosts ] || tell logins cat $top/ssh/logins.json
-tell stamp cat $top/stamp.json
-tell builds builds
-tell setup setup $top/current
-tell last_up setup $top/last-up
-tell running yes_if is_running
-tell enabled property UnitFileState
-tell view view
-tell database database
-tell moving yes_if test -e $top/moving
-case $(readlink $top/current) in $top/setups/*) ;; *) tell taken yes_if test -e $top/current ;; esac
-tell other_servers other_servers
-tell controller grep -E '^\s*controller\s*=' $data/skep.toml
-if ! has_own_unit && [ -s "$(property FragmentPath 2>/dev/null)" ] || has_other_unit; then
-    tell unit systemctl show skep.service --property User,MainPID,FragmentPath
-    case $(property User) in "" | root | 0) tell unit_settings unit_settings ;; esac
-fi
-root=
-if has_docker; then
-    info=$(timeout 30 docker info --format '{{println .DockerRootDir}}{{json .Swarm}}' 2>&1)
-    root=$(printf '%s\n' "$info" | grep -m1 ^/)
-    tell engine printf %s "${info:-docker info did not respond}"
-    case $info in *'"ControlAvailable":true'*) tell stores stores ;; esac
-fi
-tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
+# Several facts need Python's version, and each start of Python takes longer than most facts.
+known_python=$(python_version 2>/dev/null)
+python_version() { printf %s "$known_python"; }
+# Both parts run at once. The pipe keeps their lines apart.
+engine_facts | { host_facts </dev/null; cat; }
 """
 )
 """Prints the facts that `facts.host_state` reads, as lines of NAME=BASE64."""

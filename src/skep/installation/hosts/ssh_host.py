@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import re
 import secrets
 import shlex
 import socket
@@ -153,7 +154,7 @@ class SshHost:
     async def lock(self, holder: str) -> AsyncIterator[None]:
         await self._log_in()
         command = self._root_command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
-        channel = await self._ssh.open(self._target, command, self._await_lock)
+        channel, is_busy = await self._ssh.open(self._target, command, self._await_lock)
         released = threading.Event()
 
         self._lock_channel = channel
@@ -170,8 +171,9 @@ class SshHost:
         with channel:
             heart.start()
             try:
-                # Scripts that change run one at a time, so this empty one waits for any that a killed install left.
-                await self._change("wait for the last install", ":")
+                if is_busy:
+                    # Scripts that change run one at a time, so this empty one waits for that of a killed install.
+                    await self._change("wait for the last install", ":")
                 yield
             finally:
                 released.set()
@@ -191,13 +193,13 @@ class SshHost:
             return isinstance(error, BlockingIOError)  # open, with nothing to read
         return False  # the host has closed the channel
 
-    async def _await_lock(self, channel: socket.socket, session: Session) -> socket.socket:
-        """Return the channel once the host has echoed the token, which means that the lock is taken."""
+    async def _await_lock(self, channel: socket.socket, session: Session) -> tuple[socket.socket, bool]:
+        """Wait until the lock is taken. Returns its channel, and whether a script of an earlier install still runs."""
         output = b""
         while part := await self._receive(channel, session):
             output += part
-            if self._token.encode() in output:
-                return channel
+            if taken := re.search(self._token.encode() + b" (idle|busy)", output):
+                return channel, taken[1] == b"busy"
         if session.code != scripts.REFUSED:
             raise self._error("take the lock", session.code, session.stderr)
         holder = session.stderr.strip().rpartition("\n")[2]
