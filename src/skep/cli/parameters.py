@@ -1,5 +1,6 @@
 """The parts of a row in the command table: the command, and its options and arguments as Click's parameters."""
 
+import gc
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -42,7 +43,11 @@ class Command:
     def load(self) -> Callable[..., int | None]:
         """Import the function, which returns an exit code or None."""
         module, name = self.function.split(":")
-        function: Callable[..., int | None] = getattr(import_module(f"skep.cli.commands.{module}"), name)
+        gc.disable()  # imports make many objects and little garbage, so collections would only slow them down
+        try:
+            function: Callable[..., int | None] = getattr(import_module(f"skep.cli.commands.{module}"), name)
+        finally:
+            gc.enable()
         return function
 
 

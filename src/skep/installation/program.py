@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -79,12 +80,18 @@ def _advice(platform: Platform, wheels: Path | None) -> str:
 
 def _own_files(package: Path) -> list[str]:
     """Relative paths, without the files that Python, editors and file managers leave behind."""
-    paths = (path.relative_to(package) for path in package.rglob("*") if path.is_file())
-    return sorted(
-        str(path)
-        for path in paths
-        if not any(part.startswith((".", "#")) or part.endswith(("__pycache__", "~")) for part in path.parts)
-    )
+    return sorted(_files_below(str(package), ""))
+
+
+def _files_below(folder: str, prefix: str) -> Iterator[str]:
+    with os.scandir(folder) as entries:
+        for entry in entries:
+            if entry.name.startswith((".", "#")) or entry.name.endswith(("__pycache__", "~")):
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                yield from _files_below(entry.path, f"{prefix}{entry.name}/")
+            elif entry.is_file():
+                yield prefix + entry.name
 
 
 def _hash_package(package: Path) -> str:
