@@ -150,6 +150,11 @@ FAULTS = [
         "repositories.b.secrets.RESTIC_PASSWORD",
         "skep secret set",
     ),
+    (
+        'repositories.c = {url = "s3://hunter2/shop", secrets.RESTIC_PASSWORD = "backup"}',
+        "repositories.c.url",
+        "bucket",
+    ),
     ('registries.ghcr.io.username = "ann"', "registries", "in quotes"),
     ('registries."a.io".username = "ann"', 'registries."a.io".password_file', "skep secret set"),
     ('registries."b.io".password_file = "secrets/registry.age"', 'registries."b.io".username', "a name"),

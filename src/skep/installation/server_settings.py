@@ -28,6 +28,7 @@ from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.folder import STORE_KEY
 from skep.model.restic import Repository
+from skep.model.s3_addresses import S3_FORM, lacks_bucket
 from skep.model.source import SourceOptions
 from skep.model.user_text import decode
 from skep.notify import apprise_process
@@ -56,6 +57,8 @@ _RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
 _PRIVATE: Final = ("tls_key", "secret_file", "password_file", "ssh_key_file")
 """The settings whose files must be encrypted secrets."""
 _REGISTRY: Final = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+)(:\d+)?|[\w-]+:\d+", re.ASCII)
+_CA_VARIABLES: Final = ("RESTIC_CACERT", "SSL_CERT_FILE", "SSL_CERT_DIR")
+"""The variables that make restic trust a private CA."""
 
 Table = dict[str, Any]
 
@@ -166,6 +169,7 @@ class _Reader:
         self._check_tls(files)
         new_certificate = self._add_folder_tls(files)
         self._check_source_login(files)
+        self._check_buckets()
         self._check_as_server({self._config.parent / str(table[key]): files[place] for place, table, key in named})
         if self._faults:
             raise InvalidError(self._faults)
@@ -209,6 +213,16 @@ class _Reader:
                 apprise_process.check(receivers, str(self._config))
         except InvalidError as error:
             self._faults += error.faults
+
+    def _check_buckets(self) -> None:
+        """Refuse S3 addresses that cannot work. A server accepts them, so that one of them never stops its start."""
+        for repository in read_repositories(self._document.get("repositories", {}), self._config, []).values():
+            variables = {*repository.secrets, *repository.env}
+            has_own_ca = "backup_image" in self._document or not variables.isdisjoint(_CA_VARIABLES)
+            if lacks_bucket(repository.url, has_own_ca=has_own_ca):
+                example = "s3:https://s3.eu-central-1.amazonaws.com/my-backups"
+                message = f"has no bucket after the server's name. Write {S3_FORM}, such as {example}"
+                self._add_fault(f"repositories.{repository.name}.url", message)
 
     def _check_tls(self, files: Mapping[str, bytes]) -> None:
         public: dict[str, object] = {}

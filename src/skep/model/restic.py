@@ -343,6 +343,7 @@ class Cause(StrEnum):
     NO_REPOSITORY = "no-repository"
     """Its server responds, and has no repository there. `Init` creates it."""
     UNREACHABLE = "unreachable"
+    """Its server does not respond, or refuses to show it, as for a wrong key or a missing bucket."""
     LOCKED = "locked"
     READ_ONLY = "read-only"
     """The repository opens, and does not store a lock."""

@@ -95,7 +95,7 @@ def test_new_secrets_take_effect_only_after_they_have_opened_it(site: Site, tmp_
     assert site.deliver(restic.PASSWORD) == (0, "")
     assert docker("events", since, f"--until={time.time()}", "--filter=event=create") == ""
 
-    assert "password of repository offsite is wrong" in site.deliver(SECOND)[1]
+    assert "password does not open repository offsite" in site.deliver(SECOND)[1]
     file.write_text(SECOND)
     storage.restic("old", "key", "passwd", f"--new-password-file={file}")
     assert site.deliver(SECOND) == (1, "")

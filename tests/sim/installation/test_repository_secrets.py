@@ -55,6 +55,16 @@ def test_untested_secrets_leave_the_previous_ones_in_effect(fault, words, is_ado
     served(body)
 
 
+def test_a_created_repository_that_does_not_open_takes_no_effect():
+    async def body(site: ServedSite) -> None:
+        site.restic.repository.wrong_password = True
+        result = await delivered(site, "hunter2")
+        assert result.startswith("failed restic has created it, but cannot open it again: ")
+        assert (result.endswith("wrong password or no key found"), site.passwords()) == (True, [])
+
+    served(body)
+
+
 def test_only_the_last_two_versions_and_the_users_secrets_stay():
     async def body(site: ServedSite) -> None:
         site.restic.add_secret(site.site.swarm)
@@ -77,7 +87,7 @@ def test_an_address_changes_with_its_password_and_between_transfers():
         await site.deliver("old")
         await site.set_url(ELSEWHERE)
         new.password, site.restic.delays_s["data"] = "new", 200
-        assert "is wrong" in await delivered(site, "old")
+        assert "wrong password" in await delivered(site, "old")
         await site.transfer(TransferKind.BACKUP)
         assert "volume data is being copied" in await delivered(site, "new")
         assert await delivered(site, "new") == "opened"
@@ -112,7 +122,7 @@ def test_a_restored_store_loses_no_working_secret_and_is_mended():
         await site.restart()
         with pytest.raises(RefusedError, match="Run `skep install`"):
             await site.back_up()
-        assert ("is wrong" in await delivered(site, "first"), site.passwords()) == (True, ["second", "third"])
+        assert ("wrong password" in await delivered(site, "first"), site.passwords()) == (True, ["second", "third"])
         assert (await delivered(site, "third"), await site.back_up()) == ("opened", "succeeded")
 
     served(body)

@@ -135,7 +135,7 @@ class RepositoryDeliveries:
             ]
         if not nodes:
             raise RefusedError("no node is ready to run restic")
-        runs = [self._run(candidate, f"open-{self.rng.getrandbits(48):012x}", node, _OPEN) for node in nodes]
+        runs = [self._test(candidate, node) for node in nodes]
         outcomes = dict(zip(nodes, await asyncio.gather(*runs), strict=True))
         node = deciding_node(outcomes)
         is_new = is_absent(outcomes[node])
@@ -154,7 +154,7 @@ class RepositoryDeliveries:
         return RepositoryDelivery(candidate.name, RepositoryChange.CREATED, warnings)
 
     async def _create(self, candidate: Repository, offer: RepositoryOffer, node: str) -> Outcome:
-        """Create the repository.
+        """Create the repository, and open it once more. Some addresses accept a repository that never opens.
 
         Two creations at once can damage it. So the job's name follows from the repository, and a repeated delivery
         takes over the job of an interrupted one.
@@ -166,7 +166,16 @@ class RepositoryDeliveries:
             )
         await self._await_transfers(candidate.name)
         facts = (candidate.url, candidate.network, sorted(candidate.env.items()), sorted(candidate.secrets.items()))
-        return await self._run(candidate, f"init-{self._hash(facts)}", node, Init())
+        created = await self._run(candidate, f"init-{self._hash(facts)}", node, Init())
+        if isinstance(created, JobFailure):
+            return created
+        opened = await self._test(candidate, node)
+        if isinstance(opened, JobFailure):
+            raise RefusedError(f"restic has created it, but cannot open it again: {opened.message}")
+        return opened
+
+    async def _test(self, candidate: Repository, node: str) -> Outcome:
+        return await self._run(candidate, f"open-{self.rng.getrandbits(48):012x}", node, _OPEN)
 
     async def _run(self, candidate: Repository, name: str, node: str, action: Action) -> Outcome:
         order = Order(f"skep-{name}", self.cluster, node, candidate.name, action, candidate=candidate)

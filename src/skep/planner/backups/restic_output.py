@@ -19,6 +19,7 @@ from skep.model.json import Json, JsonObject, list_at, number_at, object_at, val
 from skep.model.logs import LogLine
 from skep.model.restic import Cause, Done, JobFailure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
 from skep.model.runs import RunFailure, RunState, Verdict
+from skep.model.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
@@ -50,11 +51,10 @@ _CODES = {
     NODE_DIED_CODE: Cause.INTERRUPTED,
     KILLED_CODE: Cause.INTERRUPTED,
 }
+_NO_CONNECTION = re.compile(r"dial tcp|connection (refused|reset|lost)|i/o timeout|request timeout")
 _WORDS = {
     Cause.DISK_FULL: re.compile(r"no space left|quota exceeded|insufficient storage", re.IGNORECASE),
-    Cause.UNREACHABLE: re.compile(
-        r"unable to open (config file|repository)|dial tcp|connection (refused|reset|lost)|i/o timeout|request timeout"
-    ),
+    Cause.UNREACHABLE: re.compile(rf"unable to open (config file|repository)|{_NO_CONNECTION.pattern}"),
     Cause.NO_SNAPSHOT: re.compile(r"failed to find snapshot"),
     Cause.READ_ONLY: re.compile(r"unable to create lock in backend"),
     Cause.UNDELETED: re.compile(r"unable to remove .* from the repository|^Remove\(<(data|index)/\w+>\) failed"),
@@ -69,7 +69,8 @@ _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: 
 The error for a symlink that could not be read does not match, because the snapshot may have that link without a target.
 """
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
-_FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
+_FAILED_LOCK = re.compile(r"Save\(<(lock|key)/\w*>\) returned error")
+"""The error of a job's first write. That is a lock, or the key of a new repository."""
 _PACKS_DELETED = re.compile(r"removing [1-9]\d* old packs|deleting unreferenced packs")
 _HOLDER = re.compile(
     r"by PID (\d+) on (.*?) by (.*?) \(UID .*?lock was created at [^(]*\((-?[\dhm]*?\d+)(?:\.\d+)?(\w+) ago"
@@ -81,9 +82,11 @@ _SFTP_ADVICE = (
 )
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
+_GUESS = re.compile(r"Is there a repository at the following location\?.*", re.DOTALL)
+"""restic asks this after any failure to open a repository, even after a refused login."""
 
 _HEADLINES = {
-    Cause.WRONG_PASSWORD: "the password of repository {repository} is wrong",
+    Cause.WRONG_PASSWORD: "the password does not open repository {repository}",
     Cause.NO_REPOSITORY: "repository {repository} does not exist",
     Cause.UNREACHABLE: "{node} cannot reach repository {repository}",
     Cause.LOCKED: "repository {repository} is locked by another job",
@@ -100,7 +103,9 @@ _HEADLINES = {
     Cause.OTHER: "restic failed on {node}",
 }
 _LOCAL_HEADLINES = {Cause.DISK_FULL: "the disk of {node} is full", Cause.OTHER: "the copy failed on {node}"}
-_SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME, Cause.UNDELETED)
+_NOT_OPENED = "{node} cannot open repository {repository}"
+"""The headline of UNREACHABLE if restic's error is not about the network, as after a refused login."""
+_SELF_EVIDENT = (Cause.NO_REPOSITORY, Cause.NO_VOLUME, Cause.UNDELETED)
 """The causes whose headline needs no detail from restic."""
 
 
@@ -147,7 +152,7 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     cause = None if done or total else _why_hopeless(retries)
-    outcome = _failure(cause, order, node, detail) if cause else None
+    outcome = _with_address_advice(_failure(cause, order, node, detail), repository) if cause else None
     return JobState(outcome, may_run=True, has_started=True, done_bytes=done, total_bytes=total, detail=detail)
 
 
@@ -185,7 +190,20 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         errors = damage[-1:]
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     advice = _SFTP_ADVICE if any(map(_SFTP_NOISE.search, errors)) else ""
-    return _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
+    found = _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
+    return _with_address_advice(found, repository)
+
+
+def _with_address_advice(found: JobFailure, repository: Repository | None) -> JobFailure:
+    """Add the form of an S3 address to a failure that a misplaced bucket would explain."""
+    url = repository.url if repository else ""
+    if found.cause is Cause.WRONG_PASSWORD and may_have_bucket_in_server(url):
+        advice = "restic also says so if the address has its bucket in the server's name"
+    elif found.cause in (Cause.UNREACHABLE, Cause.OTHER) and may_have_bucket_as_server(url):
+        advice = "restic takes the first part of the address for the server, and the second for the bucket"
+    else:
+        return found
+    return replace(found, message=f"{found.message.removesuffix('.')}. {advice}. Its form is {S3_FORM}")
 
 
 def _lock_text(repository: str, holder: re.Match[str]) -> str:
@@ -209,7 +227,9 @@ def _cause_by_wording(errors: Sequence[str]) -> Cause | None:
 
 def _failure(cause: Cause, order: Order, node: str, detail: str) -> JobFailure:
     headlines = _HEADLINES | _LOCAL_HEADLINES if isinstance(order.action, restic.CopyVolume) else _HEADLINES
-    headline = headlines[cause].format(repository=order.repository, node=node or "the cluster")
+    is_refused = cause is Cause.UNREACHABLE and not _NO_CONNECTION.search(detail)
+    template = _NOT_OPENED if is_refused else headlines[cause]
+    headline = template.format(repository=order.repository, node=node or "the cluster")
     return JobFailure(cause, f"{headline}: {detail}" if detail and cause not in _SELF_EVIDENT else headline)
 
 
@@ -218,7 +238,7 @@ def _errors(log: Sequence[LogLine]) -> Iterator[str]:
     for line in (line for line in log if line.stderr):
         record = _record(line)
         text = (value_at(record, "error", "message") or record.get("message")) if record else line.text
-        if words := str(text or "").removeprefix("Fatal: ").split():
+        if words := _GUESS.sub("", str(text or "")).removeprefix("Fatal: ").split():
             yield " ".join(words)
 
 
@@ -226,6 +246,7 @@ def _redacted(text: str, repository: Repository | None) -> str:
     """The text without the repository's address and variables, because viewers and receivers of alerts get it."""
     text = re.sub(r"(\w+:)?\w+://[^\s\"]+", "…", text)
     text = re.sub(r"\b(dial tcp:?|lookup|read tcp|write tcp) (?!lookup)\S*[^\s:]", r"\1 …", text)
+    text = re.sub(r"\bkey '[^']*'", "key '…'", text)  # Backblaze quotes the key's ID, which may be a misplaced secret
     if repository:
         parts = (repository.url, *re.split(r"[/:@]+", repository.url)[1:], *repository.env.values())
         for part in sorted((part for part in parts if len(part) > len("https")), key=len, reverse=True):
