@@ -31,7 +31,7 @@ EXPECTED = {
     "wrong password": (NO_KEY, NO_KEY),
     "unknown host": ("a cannot reach repository offsite: ", "no such host"),
     "no bucket": ("restic failed on a: parsing repository location failed: s3: bucket name not found", FORM),
-    "bucket in the host": (f"{NO_KEY}. restic also says so if the address has its bucket in the server's name", FORM),
+    "bucket in the host": ("restic failed on a: List(key) failed: The specified key does not exist. restic also", FORM),
     "skewed": (NOT_OPENED, "The difference between the request time and the current time is too large."),
     "elsewhere": (NOT_OPENED, "400 Bad Request"),
     "forbidden": (NOT_OPENED, "Access Denied."),

@@ -43,6 +43,7 @@ class Lab:
         self.kernel = Kernel(self.clock, Random(1), Faults(), QUICK)
         self.registry: dict[str, str] = {}
         self.registry_failure: LookupFailure | None = None
+        self.registry_refusal: tuple[int, str] | None = None
         self.hosts = {n: Host(n, f"10.0.0.{i}", self.kernel, images={IMAGE: "sha256:1"}) for i, n in enumerate(names)}
         for host in self.hosts.values():
             host.boot()

@@ -11,9 +11,11 @@ from skep.docker import lookups
 from skep.docker.decode import pull_kind
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
+from skep.docker.registry_auth import Credentials
 from skep.model.engine import Image
 from skep.model.errors import NoImageError, UnavailableError
 from skep.model.lookups import LookupFailure, RegistryError
+from tests.fakes import docker_hub
 from tests.fakes.http_server import Answer, say, serving
 
 IMAGE = "registry.example.com/team/web:1"
@@ -244,6 +246,21 @@ TIMED_OUT = "dial tcp: lookup registry.example.com on 127.0.0.11:53: read udp: i
 )
 def test_the_failures_of_a_lookup_are_told_apart(image: str, status: int, message: str, expected: str) -> None:
     assert lookups.failure_of(image, status, message) == LookupFailure(expected)
+
+
+@pytest.mark.parametrize(
+    ("status", "message", "login", "words"),
+    [
+        (429, docker_hub.LIMITED, "", f"has reached its pull limit ({docker_hub.LIMITED}); a login raises the limit"),
+        (500, docker_hub.LIMITED, "ann", "has reached its pull limit"),
+        (403, docker_hub.DENIED, "", "has no such image, or asks for a login (errors: denied: requested access"),
+        (403, docker_hub.DENIED, "ann", "has no such image, or hides it from this login"),
+        (401, "unauthorized: incorrect username or password", "ann", "refuses the login (unauthorized: incorrect"),
+    ],
+)
+def test_docker_hubs_refusals_are_named(status: int, message: str, login: str, words: str) -> None:
+    error = lookups.refusal_error("team/web:1", status, message, Credentials(login))
+    assert str(error).startswith(f"could not look up team/web:1: docker.io {words}")
 
 
 async def test_an_engine_that_hangs_up_is_no_silent_registry(tmp_path: Path) -> None:

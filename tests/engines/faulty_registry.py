@@ -12,11 +12,18 @@ from pathlib import Path
 
 from tests.engines.host import HostEngine
 from tests.engines.registry import REPOSITORY, TAG, Registry, error_body, files_of
+from tests.fakes import docker_hub
 
 PORT = 5000
 IMAGE = f"127.0.0.1:{PORT}/{REPOSITORY}:{TAG}"
 
-_CODES = {401: "UNAUTHORIZED", 403: "DENIED", 404: "MANIFEST_UNKNOWN", 429: "TOOMANYREQUESTS"}
+_REFUSALS = {
+    401: ("UNAUTHORIZED", "authentication required"),
+    403: ("DENIED", docker_hub.DENIAL),
+    404: ("MANIFEST_UNKNOWN", "manifest unknown"),
+    429: ("TOOMANYREQUESTS", docker_hub.LIMIT),
+}
+"""Docker Hub's code and message for each status."""
 
 
 @dataclass(frozen=True)
@@ -65,8 +72,8 @@ class _Handler(Registry):
         with suppress(ConnectionError):
             if status == 200 or (self.path == "/v2/" and status != 401):
                 super()._answer(with_body=with_body)
-            elif code := _CODES.get(status):
-                self._give(status, "application/json", error_body(code, code.lower().replace("_", " ")), with_body)
+            elif refusal := _REFUSALS.get(status):
+                self._give(status, "application/json", error_body(*refusal), with_body)
             else:
                 self._give(status, "text/html", b"<h1>Service Unavailable</h1>", with_body)
 

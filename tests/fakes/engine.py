@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TypeVar
 
+from skep.docker.lookups import refusal_error
+from skep.docker.registry_auth import ANONYMOUS
 from skep.model.engine import (
     EngineEvent,
     EngineInfo,
@@ -244,11 +246,16 @@ class FakeEngine(LocalCalls):
         await self._manage(f"remove {data.kind}", lambda swarm: swarm.objects.remove(data.kind, data.id))
 
     async def pin_image(self, image: str, login: str | None = None, *, insist: bool = False) -> PinnedImage | None:
-        reference = await self.resolve_digest(image)
+        reference = await self._look_up(image, login)
         return PinnedImage(reference, ("linux/amd64",)) if reference else None
 
     async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
+        return await self._look_up(image, None)
+
+    async def _look_up(self, image: str, login: str | None) -> str | None:
         await self._reach()
+        if self._net.registry_refusal and not login:
+            raise refusal_error(image, *self._net.registry_refusal, ANONYMOUS)
         if failure := LookupFailure.SILENT if image.startswith("localhost:9/") else self._net.registry_failure:
             raise RegistryError(failure, f"could not look up {image}: the registry is {failure}")
         if (digest := self._net.registry.get(image)) == "":

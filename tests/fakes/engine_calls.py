@@ -27,6 +27,10 @@ class Net(Protocol):
     def registry_failure(self) -> LookupFailure | None:
         """How every lookup fails, if it does."""
 
+    @property
+    def registry_refusal(self) -> tuple[int, str] | None:
+        """The engine's status and message for every lookup without a login, if the registry refuses those."""
+
     def host(self, name: str) -> Host | None: ...
     def host_at(self, address: str) -> Host | None: ...
 

@@ -268,7 +268,7 @@ class LocalCalls(Calls):
         if image == HELPER_IMAGE:
             (await self._reach()).images[image] = f"sha256:{image}"
         elif not await self.pull_image(image, timeout_s=0):
-            raise NoImageError(f"could not pull image {image}: manifest unknown")
+            raise NoImageError(f"could not pull image {image}: {self._net.kernel.pull_error or 'manifest unknown'}")
 
     async def import_image(self, image: str, tar: AsyncIterator[bytes], changes: Sequence[str]) -> str:
         data = b"".join([part async for part in tar])

@@ -99,6 +99,8 @@ class Kernel:
     databases: "FakeDatabases | None" = None
     restic: "FakeRestic | None" = None
     probes: "FakeProbes | None" = None
+    pull_error: str = ""
+    """The registry's refusal in a task that lacks its image. Without it, Swarm hides that, as before Engine 29.7."""
 
     @contextmanager
     def deed(self, by_us: bool) -> Iterator[None]:

@@ -407,7 +407,7 @@ class Orchestrator:
         if probes and self._holds_back(service, task, node, probes.hosts[node.host.name]):
             return
         if not (restic or probes) and not holds(node.host.images, task.image):
-            self._fail(service, task, "rejected", f"No such image: {task.image}")
+            self._fail(service, task, "rejected", self._kernel.pull_error or f"No such image: {task.image}")
             return
         now_s, wall_s = self._kernel.now_s(), self._kernel.clock.wall_s()
         task.state, task.message, task.started_s, task.since_s = "running", "started", now_s, wall_s

@@ -32,6 +32,7 @@ class World:
         self.probes = self.kernel.probes = FakeProbes(self.kernel)
         self.registry: dict[str, str] = {}
         self.registry_failure: LookupFailure | None = None
+        self.registry_refusal: tuple[int, str] | None = None
         self.alone: dict[str, AloneHost] = {}
         self.behaviours: dict[str, Behaviour] = {}
         self._machines = Machines(self.kernel)

@@ -15,6 +15,8 @@ from skep.model.engine import Image, PinnedImage, platform
 from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
 from skep.model.images import HUB, is_id, registry_host, repository, unaliased
 from skep.model.lookups import LookupFailure, RegistryError
+from skep.model.phrases import RAISE_PULL_LIMIT
+from skep.model.swarm_errors import is_pull_limit
 
 MANIFESTS_MAX = 100
 
@@ -36,12 +38,29 @@ _DESCRIPTIONS = {
 
 def failure_of(image: str, status: int, message: str) -> LookupFailure:
     """Classifies the engine's error. Docker Hub denies access to an official image only if it does not exist."""
+    if is_pull_limit(message):
+        return LookupFailure.FAILING
     if status == 404 or (status == 403 and registry_host(image) == HUB and "/" not in repository(image)):
         return LookupFailure.MISSING
     if status in (401, 403) or any(text in message for text in _NO_LOGIN):
         return LookupFailure.REFUSED
     is_silent = status == 500 and "HTTP status" not in message and any(text in message for text in _NO_ANSWER)
     return LookupFailure.SILENT if is_silent else LookupFailure.FAILING
+
+
+def refusal_error(image: str, status: int, message: str, login: Credentials) -> RegistryError:
+    """The error of a lookup that the engine has answered with this status and message."""
+    failure = failure_of(image, status, message)
+    why = "; ".join(filter(None, (decode.redact(shortened(" ".join(message.split()))), login.complaint)))
+    start = f"could not look up {image}: {registry_host(image)}"
+    if is_pull_limit(message):
+        return RegistryError(failure, f"{start} has reached its pull limit ({why}); {RAISE_PULL_LIMIT}")
+    # Registries answer alike for a private repository and for a mistyped one.
+    if failure is LookupFailure.REFUSED and not login.header:
+        return RegistryError(failure, f"{start} has no such image, or asks for a login ({why})")
+    if failure is LookupFailure.REFUSED and status == 403:
+        return RegistryError(failure, f"{start} has no such image, or hides it from this login ({why})")
+    return _error(image, failure, why)
 
 
 def _error(image: str, failure: LookupFailure, why: str) -> RegistryError:
@@ -150,8 +169,6 @@ class LookupCalls:
                 await self._http.raw("ping", "_ping")  # raises if the engine is the silent one
                 raise _error(image, LookupFailure.SILENT, "no response in time") from error
             status, message = refusal
-            failure = failure_of(image, status, message)
-            if failure is LookupFailure.MISSING:
+            if failure_of(image, status, message) is LookupFailure.MISSING:
                 return None
-            why = "; ".join(filter(None, (decode.redact(shortened(message.strip())), found.complaint)))
-            raise _error(image, failure, why) from error
+            raise refusal_error(image, status, message, found) from error

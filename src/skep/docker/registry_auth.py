@@ -61,6 +61,12 @@ async def credentials(folder: Path | None, image: str) -> Credentials:
     return replace(found, complaint=found.complaint or first.complaint)
 
 
+def login_in(config: bytes, image: str) -> str:
+    """The value of X-Registry-Auth that a config.json without helpers has for an image's registry, or ""."""
+    found = {} if is_build(image) else _stored(json.loads(config), registry_of(image))
+    return _header(found) if found else ""
+
+
 async def _read(source: str, content: Callable[[], bytes], registry: str) -> Credentials:
     """The credentials for a registry in one configuration. `source` names that in errors."""
     try:

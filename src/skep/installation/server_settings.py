@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key, l
 from cryptography.x509 import load_pem_x509_certificates
 
 from skep.certificates.ca import Pair
-from skep.docker.registry_auth import DOCKER_HUB
+from skep.docker.registry_auth import DOCKER_HUB, login_in
 from skep.installation.certificates import CERTS, InstalledCertificates, has_ca, revoked_names, revoked_text
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
@@ -100,6 +100,10 @@ class FolderSettings:
         """The names of the receivers that are no heartbeats."""
         tables = _tables(self.document.get("notify"))
         return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
+
+    def login_for(self, image: str) -> str:
+        """The folder's login for an image's registry as the value of X-Registry-Auth, or ""."""
+        return login_in(self.files.get(LOGINS_FILE, b"{}"), image)
 
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
         """The settings file and the secrets of one manager's server.

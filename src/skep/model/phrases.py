@@ -175,3 +175,7 @@ CREATING_MEMBERS = "creating members"
 REMOVING_MEMBERS = "removing members"
 CONTAINER_CREATED = "created a container"
 CONTAINER_REMOVED = "removed a container"
+
+
+RAISE_PULL_LIMIT = "a login raises the limit: [registries] in an installation's skep.toml, or else `docker login`"
+"""The remedy that follows a registry's refusal of too many pulls."""

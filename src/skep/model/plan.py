@@ -100,7 +100,7 @@ class NoteKind(StrEnum):
 
 
 class Cause(Enum):
-    """The causes of a crash loop that its output does not explain, and of a failed pull that no registry mends."""
+    """The causes of a crash loop that its output does not explain, and of a failed pull that no push mends."""
 
     NOT_STARTED = auto()
     OUT_OF_MEMORY = auto()
@@ -110,6 +110,10 @@ class Cause(Enum):
     """The groups list the image, but this host lacks it."""
     LOST_BUILD = auto()
     """The service is pinned to a build that the node lacks."""
+    PULL_LIMIT = auto()
+    """The registry refuses more pulls for now."""
+    PULL_FAULT = auto()
+    """Nothing suggests that the registry lacks the image. It may be out of reach, or the node's disk may be full."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ def lacks_bucket(url: str, *, has_own_ca: bool = False) -> bool:
 def may_have_bucket_in_server(url: str) -> bool:
     """Whether this is an S3 address whose server may be `BUCKET.ENDPOINT`.
 
-    restic can create a repository there. It then finds none of its keys, and reports a wrong password.
+    restic can create a repository there. It then cannot list its keys, and often reports a wrong password.
     """
     address = _ADDRESS.match(url)
     return address is not None and not _PLAIN_SERVER.fullmatch(address["server"])

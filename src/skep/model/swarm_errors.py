@@ -19,6 +19,10 @@ _NO_IMAGE = re.compile(
 )
 """The errors of a failed pull. Engines before 29.7 report only the first; later ones pass on the cause."""
 
+_PULL_LIMIT = re.compile(r"toomanyrequests|429 Too Many Requests|HTTP 429|pull rate limit", re.IGNORECASE)
+
+_DENIED_PULL = re.compile(r"denied|unauthorized|forbidden|no basic auth|manifest unknown|not found", re.IGNORECASE)
+
 _START_FAILED = "starting container failed"
 
 _BUSY_SECRETS = re.compile(r"unable to remount dir as readonly: .*device or resource busy")
@@ -52,6 +56,21 @@ def is_killed(error: str) -> bool:
 def is_failed_pull(error: str) -> bool:
     """Whether the node could not get the image."""
     return bool(_NO_IMAGE.search(error)) and _START_FAILED not in error
+
+
+def is_pull_limit(error: str) -> bool:
+    """Whether the registry has refused a pull or a lookup because it has had too many."""
+    return bool(_PULL_LIMIT.search(error))
+
+
+def is_denied_pull(error: str) -> bool:
+    """Whether the registry lacks the image of a failed pull, or hides it from this login."""
+    return bool(_DENIED_PULL.search(error))
+
+
+def hides_pull_error(error: str) -> bool:
+    """Whether the error of a failed pull says only that the node lacks the image."""
+    return "No such image" in error
 
 
 def is_failed_start(error: str) -> bool:

@@ -19,6 +19,7 @@ from skep.planner.members import (
     last_exited,
     number_of,
 )
+from skep.planner.pulls import explain_pull
 from skep.planner.restarts import CRASH_LOOP_ENDS, is_exhausted
 
 
@@ -153,7 +154,8 @@ def _note_failed_pulls(draft: Draft) -> None:
     if len(census.current) >= census.desired.size:
         return
     for failure in sorted(census.pulls.values(), key=lambda f: (f.retry_s, f.subject)):
-        draft.note(NoteKind.IMAGE_PULL_FAILED, failure.subject, failure.message, failure.retry_s)
+        cause, _ = explain_pull(failure.message, None)
+        draft.note(NoteKind.IMAGE_PULL_FAILED, failure.subject, failure.message, failure.retry_s, cause=cause)
         if failure.retry_s > draft.now_s:
             draft.wake_in(failure.retry_s - draft.now_s)
 

@@ -10,14 +10,16 @@ from tests.e2e.proxied import ProxiedSkep
 from tests.engines.debian import engine_programs
 from tests.engines.faulty_registry import IMAGE, FaultyRegistry, faulty_registry
 from tests.engines.host import host_engine
+from tests.fakes import docker_hub
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 SLOW_S, SILENT_S = 7.0, 600.0
 FAULTS = [
-    (401, 0.0, "refuses the login"),
+    (401, 0.0, "has no such image, or asks for a login"),
+    (403, 0.0, "has no such image, or asks for a login"),
     (404, 0.0, "has no image"),
-    (429, 0.0, "is failing"),
+    (429, 0.0, "has reached its pull limit"),
     (503, 0.0, "is failing"),
     (200, SILENT_S, "does not respond"),
 ]
@@ -86,3 +88,13 @@ def test_a_release_runs_the_build_of_its_tag_or_says_why_not(site: Site) -> None
     site.registry.serve(3, status=503)  # the engine's copy of the tag is still build 1
     site.skep.run(*DEPLOY, text=stack().replace('"image"', '"environment": ["A=1"], "image"'))
     assert site.builds() == ["3", "3"]
+
+
+def test_a_pull_limit_is_named_with_its_remedy(site: Site) -> None:
+    site.skep.engine.docker("rmi", IMAGE)
+    site.registry.serve(1, status=429)
+    code, output = site.call((*DEPLOY, "--timeout", "60s"), stack())
+    assert (code, docker_hub.LIMIT in output.splitlines()[-1] + output.splitlines()[-2]) == (1, True), output
+    status = site.call(("status",), "")[1]
+    assert ("pull limit is reached" in status, "Push the image" in status) == (True, False), status
+    print(output, status)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.logs import LogLine
-from skep.model.restic import Backup, Cause, JobFailure, Order, Prune, Pruned, Restore
+from skep.model.restic import Backup, Cause, JobFailure, Order, Prune, Pruned, Repository, Restore
 from skep.model.runs import RunState, Verdict
 from skep.planner.backups.restic_output import (
     failure,
@@ -104,3 +104,18 @@ def test_only_deleted_files_may_be_missing_from_a_backup(code: int, errors: list
     action, end = Backup("data", read_all=True), Verdict(RunState.FAILED, exit_code=code)
     log = [LogLine(0, True, json.dumps({"message_type": "error", "error": {"message": text}})) for text in errors]
     assert lacks_only_deleted_files(action, end, log[-(lines_needed(action, end) or 0) :]) is is_good
+
+
+@pytest.mark.parametrize(
+    ("url", "code", "has_advice"),
+    [
+        ("s3:https://shop.s3.fr-par.scw.cloud/restic", 12, True),
+        ("s3:https://s3.fr-par.scw.cloud/shop", 12, False),
+        ("rest:https://backups.example.org/shop", 12, False),
+        ("s3://shop.example/restic", 1, True),
+        ("s3://s3.example.org/restic", 1, False),
+    ],
+)
+def test_a_bucket_that_may_be_misplaced_gets_the_right_form(url: str, code: int, has_advice: bool) -> None:
+    found = failure(ORDER, Repository("offsite", url), "a", Verdict(RunState.FAILED, exit_code=code), [])
+    assert found.message.endswith("s3:https://ENDPOINT/BUCKET") is has_advice

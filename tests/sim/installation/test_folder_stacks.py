@@ -18,11 +18,13 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError
 from skep.cli.install import stacks
 from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
+from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from skep.model.spec import Key
 from skep.model.views import Caller
 from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
+from tests.fakes import docker_hub
 from tests.fakes.restic import REPOSITORY
 from tests.installation.folders import make_folder
 from tests.sim.loop import InlineThreads
@@ -364,6 +366,19 @@ def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(lap
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
     heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "would fail" in heading and "cannot back up" in fault
+
+
+def test_the_plan_looks_images_up_with_a_login_that_the_install_adds(laptop: Laptop) -> None:
+    laptop.write("shop", web={"image": "team/web:1"})
+    laptop.project.sim.world.registry["team/web:1"] = f"sha256:{'1' * 64}"
+    laptop.project.sim.world.registry_refusal = (403, docker_hub.DENIED)
+    assert "asks for a login" in laptop.plan()
+    laptop.secrets.put("hub", b"hunter2")
+    login = '[registries."docker.io"]\nusername = "ann"\npassword_file = "secrets/hub.age"\n'
+    laptop.folder.settings_path.write_text(login)
+    login_for = read_settings(laptop.folder, laptop.secrets).login_for
+    assert "warning" not in "".join(plan_stacks(laptop, laptop.read(), login_for=login_for).lines)
+    assert (login_for("ghcr.io/team/web:1"), login_for("team/web:1").encode() in laptop.responses) == ("", False)
 
 
 def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) -> None:

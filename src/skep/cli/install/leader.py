@@ -118,7 +118,13 @@ class ApiLeader:
             # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
             asked = None if self._rebuild_plan else client
             stacks = plan_stacks(
-                asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup, pull=self._pull(), is_new=is_new
+                asked,
+                self.stacks,
+                adopt=self.adopt,
+                no_backup=self.no_backup,
+                pull=self._pull(),
+                is_new=is_new,
+                login_for=self.settings.login_for,
             )
         self._told = stacks.lines
         sections = {

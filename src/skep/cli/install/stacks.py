@@ -26,6 +26,7 @@ from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.model.volumes import VolumeSwap, VolumeUse, backup_policies
+from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 from skep.planner.volumes.paths import path_notes
@@ -35,6 +36,9 @@ from skep.specs.stack import request_text
 from skep.specs.stack_service import workload_of
 
 T = TypeVar("T")
+
+LoginFor = Callable[[str], str]
+"""Returns the folder's login for an image's registry, or ""."""
 
 _ACTIONS = {
     Verdict.CHANGED: "deploy",
@@ -73,13 +77,23 @@ class StacksPlan:
     is_settled: bool = True
 
 
+def _no_login(image: str) -> str:
+    return ""
+
+
 class _Comparison:
     """The folder's stacks beside the server's. `due` are those to deploy. The `skipped` ones are left out."""
 
     def __init__(
-        self, client: Client, stacks: Sequence[FolderStack], skipped: Collection[str] = (), pull: Pull = Pull.NO
+        self,
+        client: Client,
+        stacks: Sequence[FolderStack],
+        skipped: Collection[str] = (),
+        pull: Pull = Pull.NO,
+        login_for: LoginFor = _no_login,
     ) -> None:
         self._pull = pull
+        self._login_for = login_for
         self._lookup_notes: list[str] = []
         self._stacks = {stack.spec.name: stack for stack in stacks if stack.spec.name not in skipped}
         self._last = {
@@ -116,8 +130,9 @@ class _Comparison:
 
     def _may_have_moved(self, client: Client, name: str) -> bool:
         """Whether a tag of a delivered stack has moved. A refused lookup counts, so that its deploy reports it."""
+        stacks = [self._stacks[name]]
         try:
-            [plan] = _send(client, "/v1/plan", [self._stacks[name]], resolve=True)
+            [plan] = _send(client, "/v1/plan", stacks, resolve=True, **_logins(stacks, self._login_for))
         except CommandError as error:
             if is_outage(error):
                 raise
@@ -246,6 +261,16 @@ def _options(adopt: bool, no_backup: bool, pull: Pull) -> dict[str, bool]:
     return {"adopt": adopt} | {name: True for name, is_set in rare.items() if is_set}
 
 
+def _logins(stacks: Sequence[FolderStack], login_for: LoginFor) -> dict[str, object]:
+    """The part of a plan's request with the folder's logins. The servers get new ones only after the plan."""
+    logins = {}
+    for stack in stacks:
+        images = (image_of(service.body) for service in stack.spec.contents.services)
+        if found := {image: login for image in images if (login := login_for(image))}:
+            logins[stack.spec.name] = found
+    return {"registryAuth": logins} if logins else {}
+
+
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
     """Post the stacks to `route`. The server's faults are raised with their files and lines."""
     try:
@@ -267,6 +292,7 @@ def plan_stacks(
     no_backup: bool = False,
     pull: Pull = Pull.NO,
     is_new: bool = False,
+    login_for: LoginFor = _no_login,
 ) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first.
 
@@ -275,7 +301,7 @@ def plan_stacks(
     if client is None:
         return _uncompared(stacks, adopt, pull, "", is_new=is_new)
     try:
-        found = _Comparison(client, stacks, pull=pull)
+        found = _Comparison(client, stacks, pull=pull, login_for=login_for)
         lines = [*found.swap_warnings(client)]
     except CommandError as error:
         return _uncompared(stacks, adopt, pull, str(error), is_new=is_new)
@@ -284,7 +310,7 @@ def plan_stacks(
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
         needed = [found.due[other] for other in sorted(needs[name])]
-        changes = _changes(client, name, needed, _options(adopt, no_backup, pull))
+        changes = _changes(client, name, needed, {**_options(adopt, no_backup, pull), **_logins(needed, login_for)})
         lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())

@@ -14,7 +14,7 @@ from skep.model.builds import is_build
 from skep.model.engine import Image, PinnedImage
 from skep.model.errors import SkepError
 from skep.model.images import is_id, is_of_tag, registry_host, repository, same_image, unaliased
-from skep.model.lookups import LookupFailure, RegistryError, Unresolved
+from skep.model.lookups import OLDER_COPY, LookupFailure, RegistryError, Unresolved
 from skep.model.state import Record
 from skep.ports import Engine
 from skep.store.documents import SpecDocument
@@ -66,7 +66,7 @@ def unresolved(image: str, error: RegistryError | None, running: str, held: Sequ
         message = f"{registry_host(image)} has no image {image}"
         return Unresolved(LookupFailure.MISSING, message, provided, bool(held), is_built)
     stays = provided and not is_built and is_of_tag(running, image)
-    outcome = "the running build stays" if stays else "a node may run an older copy of the tag"
+    outcome = "the running build stays" if stays else OLDER_COPY
     return Unresolved(error.failure, f"{error}; {outcome}", provided, bool(held), is_built)
 
 

@@ -80,6 +80,7 @@ _SFTP_ADVICE = (
     ". The SFTP login prints a text, as from ~/.bashrc. Remove that, or set `Subsystem sftp internal-sftp` in the "
     "server's sshd_config"
 )
+_UNLISTED_KEYS = "List(key) failed"
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
 _GUESS = re.compile(r"Is there a repository at the following location\?.*", re.DOTALL)
@@ -188,6 +189,8 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return JobFailure(cause, _lock_text(order.repository, holders[-1]))
     if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
         errors = damage[-1:]
+    if len(errors) > 1 and errors[-2].endswith(errors[-1]):
+        errors = errors[:-1]  # restic's last word only repeats the end of the error before it
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     advice = _SFTP_ADVICE if any(map(_SFTP_NOISE.search, errors)) else ""
     found = _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
@@ -197,7 +200,8 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
 def _with_address_advice(found: JobFailure, repository: Repository | None) -> JobFailure:
     """Add the form of an S3 address to a failure that a misplaced bucket would explain."""
     url = repository.url if repository else ""
-    if found.cause is Cause.WRONG_PASSWORD and may_have_bucket_in_server(url):
+    lacks_keys = found.cause is Cause.WRONG_PASSWORD or _UNLISTED_KEYS in found.message
+    if lacks_keys and may_have_bucket_in_server(url):
         advice = "restic also says so if the address has its bucket in the server's name"
     elif found.cause in (Cause.UNREACHABLE, Cause.OTHER) and may_have_bucket_as_server(url):
         advice = "restic takes the first part of the address for the server, and the second for the bucket"

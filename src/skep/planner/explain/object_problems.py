@@ -248,8 +248,15 @@ _PULL_ADVICE = {
     Cause.UNLISTED_IMAGE: "Add the image to Images of the groups, or push it.",
     Cause.UNBUILT_IMAGE: "Build or pull the image on this host.",
     Cause.LOST_BUILD: "Run `skep apply --resolve` with the workload's file.",
+    Cause.PULL_FAULT: "Run `docker pull {image}` on the node, and fix its error.",
 }
 """Replaces the advice for ImagePullFailed."""
+
+_PULL_LIMIT = Rule(
+    AT_ONCE,
+    "cannot pull image {image}, because the registry's pull limit is reached",
+    "Add a login for the registry, which raises the limit, or wait until the limit resets.",
+)
 
 TAKE_LEAD = "skep leader take"
 ELSEWHERE = Rule(
@@ -396,8 +403,8 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
     if reason == "Held" and LIVES_ELSEWHERE.find(stated[reason].message):
         return ELSEWHERE
     cause = next((note.cause for note in facts.notes if note.kind == reason), None)
-    if reason == "ImagePullFailed" and cause in _PULL_ADVICE:
-        return replace(RULES[reason], advice=_PULL_ADVICE[cause])
+    if reason == "ImagePullFailed":
+        return _pull_rule(cause)
     if reason == "HoldsData" and facts.has_sick_holder:
         return replace(RULES[reason], advice="To keep the data, repair the machine.")
     if reason == "CrashLooping" and FREQUENT_CRASHES in stated:
@@ -405,6 +412,13 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
     if reason == "CrashLooping":
         return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
     return _failed_deploy_rule(stated) if reason == "DeployFailed" else RULES[reason]
+
+
+def _pull_rule(cause: Cause | None) -> Rule:
+    if cause is Cause.PULL_LIMIT:
+        return _PULL_LIMIT
+    rule = RULES["ImagePullFailed"]
+    return replace(rule, advice=_PULL_ADVICE[cause]) if cause in _PULL_ADVICE else rule
 
 
 def _failed_deploy_rule(stated: dict[str, Condition]) -> Rule:

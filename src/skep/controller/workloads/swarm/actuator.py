@@ -53,6 +53,7 @@ from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.model.swarm_errors import is_failed_pull
 from skep.model.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
+from skep.planner.pulls import explain_pull
 from skep.planner.render import left_fields, service_spec, stack_service
 from skep.planner.render.service_spec import (
     DOUBLED,
@@ -176,7 +177,7 @@ class ServiceActuator:
             observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
             if desired.stopped:
                 return Observed(tuple([await self._as_stopped(workload.engine, one) for one in observed.members]))
-        return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
+        return replace(observed, members=tuple([await self._with_advice(one, desired) for one in observed.members]))
 
     def _with_request(self, observed: Observed) -> Observed:
         """Add a user's start or restart to the observation.
@@ -242,7 +243,7 @@ class ServiceActuator:
         notice = workload.returning_drift.notice(spec, desired.generation, now_s, has_drift=has_drift)
         return replace(observed, drifted=notice)
 
-    async def _with_advice(self, member: Member) -> Member:
+    async def _with_advice(self, member: Member, desired: Desired) -> Member:
         """Add the likely cause and the remedy to a member whose image cannot be pulled."""
         workload = self.workload
         if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
@@ -255,6 +256,8 @@ class ServiceActuator:
         if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or cause):
             cause = Cause.LOST_BUILD
             first = _LOST_BUILD.format(image=image)
+        if cause is None:
+            cause, first = explain_pull(member.detail, desired.unresolved)
         advice = [first]
         if any(reference.startswith(ALIAS_PREFIX) for reference in references):
             with contextlib.suppress(SkepError):

@@ -1,0 +1,31 @@
+"""Explains a failed pull from the node's error, and from the lookup of the image's tag.
+
+A Swarm before Engine 29.7 says only `No such image`, whatever the registry has answered the node.
+"""
+
+from skep.model.lookups import OLDER_COPY, LookupFailure, Unresolved
+from skep.model.phrases import RAISE_PULL_LIMIT
+from skep.model.plan import Cause
+from skep.model.swarm_errors import hides_pull_error, is_denied_pull, is_pull_limit
+
+_HIDDEN = "Docker hides the registry's error, such as a pull limit: `docker pull` on the node shows it"
+
+
+def explain_pull(error: str, lookup: Unresolved | None) -> tuple[Cause | None, str]:
+    """The cause of a failed pull, and a remark to follow its error. Without a cause, the image may be missing.
+
+    `lookup` is the failed lookup of the image's tag, if any.
+    """
+    if is_pull_limit(error):
+        return Cause.PULL_LIMIT, RAISE_PULL_LIMIT
+    if not hides_pull_error(error):
+        return None if is_denied_pull(error) else Cause.PULL_FAULT, ""
+    if lookup is None:
+        has_digest = "@" in error  # so the registry had the image at the lookup
+        return (Cause.PULL_FAULT, _HIDDEN) if has_digest else (None, "")
+    if lookup.failure is LookupFailure.MISSING:
+        return None, ""
+    remark = lookup.message.removesuffix(f"; {OLDER_COPY}")
+    if is_pull_limit(remark):
+        return Cause.PULL_LIMIT, remark
+    return None if lookup.failure is LookupFailure.REFUSED else Cause.PULL_FAULT, remark
