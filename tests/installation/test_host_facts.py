@@ -122,3 +122,19 @@ def test_the_settings_of_sshd_are_read_in_any_case(tmp_path: Path, spelled: Call
     assert (
         output_of(script, tmp_path, sshd=sshd) == "AllowUsers root@198.51.100.7 Ann\nPermitRootLogin no\n/Keys/root\n"
     )
+
+
+def test_apts_error_is_kept_if_it_offers_no_python(tmp_path: Path) -> None:
+    failed = "W: Failed to fetch http://ann:hunter2@192.0.2.9/debian/dists/trixie/InRelease  Connection refused"
+    closing = "W: Some index files failed to download. They have been ignored, or old ones used instead."
+    for name, script in {"apt-get": f"echo '{failed}' >&2; echo '{closing}' >&2", "apt-cache": ""}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    function = scripts.EXAMINE[scripts.EXAMINE.index("offered_python() {") :].partition("\n}\n")[0]
+    command = ["sh", "-c", f"{function}\n}}\noffered_python"]
+    done = subprocess.run(
+        command, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, capture_output=True, text=True, check=True
+    )
+    root = defaultdict(str, offered_python=done.stdout, database="absent")
+    state = facts.host_state("192.0.2.11", defaultdict(str), root)
+    assert (state.python, state.apt_error) == (None, failed.replace("ann:hunter2", "***"))

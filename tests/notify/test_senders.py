@@ -15,7 +15,8 @@ from skep.model.alerts import Receiver, ReceiverAnswer, ReceiverKind
 from skep.model.errors import InvalidError, StaleTermError
 from skep.notify import apprise_process
 from skep.notify import webhook as webhooks
-from skep.notify.senders import UrlSenders, without_url
+from skep.notify.redaction import without_url
+from skep.notify.senders import UrlSenders
 from skep.planner.alerts.outbox import KEPT_MAX, TEXT_MAX
 from skep.planner.alerts.text import text_of, title_of
 from skep.system.clock import SystemClock
@@ -189,6 +190,11 @@ async def test_the_url_is_on_no_command_line_and_a_cancelled_child_ends(hook: We
 def children_with(word: bytes) -> list[Path]:
     children = [Path("/proc", pid) for pid in Path("/proc/thread-self/children").read_text().split()]
     return [child for child in children if word in (child / "cmdline").read_bytes()]
+
+
+def test_apprises_reason_to_reject_a_url_is_passed_on() -> None:
+    with pytest.raises(InvalidError, match=r"An invalid Discord Webhook Token was specified\.$"):
+        apprise_process.check([receiver(f"discord://{TOKEN}")], "skep.toml")
 
 
 def test_a_url_that_apprise_rejects_is_an_error_without_the_url() -> None:

@@ -154,3 +154,9 @@ async def test_a_hung_call_shows_no_login_and_leaves_nothing(checkout: Checkout,
     await until(lambda: asyncio.to_thread(processes, checkout), [])
     assert not any(checkout.cache.iterdir())
     ended.set()
+
+
+def test_the_servers_own_words_follow_a_refused_login() -> None:
+    said = "Invalid username or token. Password authentication is not supported for Git operations."
+    log = f"remote: {said}\nfatal: Authentication failed for 'https://git.example.org/ops/prod.git/'\n"
+    assert login.explain(Remote("https://git.example.org/ops/prod.git"), log).endswith(f"said: {said}")

@@ -131,6 +131,7 @@ class HostState:
     """The state of a host's system, Swarm and skep server, as `Host.examine` finds it.
 
     python: its version, or the one that apt would install if `has_python` is false. None if there is neither.
+    apt_error: why apt could not fetch its package lists, if it offers no Python.
     glibc: None for another C library.
     has_git: with an SSH client and CA certificates.
     has_source: it has the installation's key, also in unused settings, or a copy of the git repository.
@@ -151,6 +152,7 @@ class HostState:
     glibc: tuple[int, int] | None = None
     python: tuple[int, int] | None = None
     has_python: bool = True
+    apt_error: str = ""
     has_systemd: bool = True
     has_docker: bool = False
     has_git: bool = False

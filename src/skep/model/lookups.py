@@ -5,7 +5,6 @@ from enum import StrEnum
 
 from skep.model.errors import SkepError
 
-
 OLDER_COPY = "a node may run an older copy of the tag"
 """The end of a failed lookup's message, if nodes then use the tag without a digest."""
 

@@ -1,6 +1,7 @@
 """The program that loads Apprise. It reads one JSON request from standard input, and prints the result.
 
-`{"check": [URL, …]}` gives a list of booleans. `{"url", "title", "text", "type"}` gives a ReceiverAnswer.
+`{"check": [URL, …]}` gives a list of `{"accepted", "warning"}`.
+`{"url", "title", "text", "type"}` gives a ReceiverAnswer.
 """
 
 import json
@@ -46,6 +47,16 @@ def _service(url: str) -> NotifyBase | None:
     return Apprise.instantiate(url, asset=asset)
 
 
+def _check(url: str) -> dict[str, object]:
+    """Whether Apprise accepts the URL, and its first warning about it."""
+    lines = _LogCollector()
+    logger = logging.getLogger("apprise")
+    logger.addHandler(lines)
+    accepted = _service(url) is not None
+    logger.removeHandler(lines)
+    return {"accepted": accepted, "warning": next(iter(lines.warnings), "")}
+
+
 def _send(request: dict[str, str]) -> dict[str, object]:
     service = _service(request["url"])
     if service is None:
@@ -66,7 +77,7 @@ def main() -> None:
     """Answer one request. Whatever a plugin prints stays out of the result."""
     request: dict[str, Any] = json.load(sys.stdin)
     with redirect_stdout(sys.stderr):
-        result = [_service(url) is not None for url in request["check"]] if "check" in request else _send(request)
+        result = [*map(_check, request["check"])] if "check" in request else _send(request)
     json.dump(result, sys.stdout)
 
 

@@ -41,6 +41,7 @@ _CAUSES = {
     r"returned error: (30\d)": r"the server redirects (HTTP \1). Use the final URL, which usually ends in .git",
 }
 """Patterns in git's stderr, each with its explanation for users."""
+_SERVER_LINE = re.compile(r"^remote: +(\S.*?)\s*$", re.MULTILINE)
 _GENERAL_ADVICE = re.compile(r"fatal: Could not read from remote repository\..*?repository exists\.", re.DOTALL)
 
 
@@ -98,5 +99,6 @@ def explain(remote: Remote, log: str) -> str:
             log = log.replace(form, "***")
     for pattern, cause in _CAUSES.items():
         if found := re.search(pattern, log):
-            return shortened(plain(found.expand(cause)))
+            said = " ".join(_SERVER_LINE.findall(log))
+            return shortened(plain(found.expand(cause) + (f". The server said: {said}" if said else "")))
     return plain(one_line(_GENERAL_ADVICE.sub("", log)))

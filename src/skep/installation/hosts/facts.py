@@ -18,6 +18,7 @@ import msgspec
 from cryptography import x509
 
 from skep.installation.hosts.server_access import authorized_in, bare_key
+from skep.installation.package_index import hide_logins
 from skep.model.errors import shortened
 from skep.model.host_networks import own_addresses
 from skep.model.installation import (
@@ -55,6 +56,7 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
     """Combine the facts of the login and of root. Raises ValueError if they are damaged."""
     host_keys = tuple(sorted({bare_key(line) for line in root["host_keys"].splitlines()}))
     swarm = swarm_state(root)
+    offered_python, _, apt_log = root["offered_python"].partition("apt:")
     return HostState(
         login=Login(address, user["user"], int(user["connection"].rpartition(" ")[2] or 22), host_keys),
         hostname=user["hostname"],
@@ -64,7 +66,8 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         # The 32-bit Raspberry Pi OS boots a 64-bit kernel.
         architecture=root["architecture"] + (" with a 32-bit system" if root["bits"] == "32" else ""),
         glibc=_version(root["glibc"]),
-        python=_version(root["python"] or root["offered_python"]),
+        python=_version(root["python"] or offered_python),
+        apt_error=_apt_error(apt_log),
         has_python=bool(root["python"]),
         has_systemd=bool(root["systemd"]),
         has_docker=bool(root["engine"]),
@@ -84,6 +87,12 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         logins=_logins(root["logins"]),
         authorized=authorized_in(root["authorized"]),
     )
+
+
+def _apt_error(log: str) -> str:
+    """The last error of `apt-get update`. Its closing line, which says only that something failed, is skipped."""
+    lines = [line for line in log.strip().splitlines() if "Some index files failed" not in line]
+    return shortened(hide_logins(lines[-1].strip())) if lines else ""
 
 
 def _version(text: str) -> tuple[int, int] | None:

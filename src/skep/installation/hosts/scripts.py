@@ -175,8 +175,9 @@ offered_python() {
     # A new machine has no package lists yet. These temporary ones leave it as it is.
     lists=$(mktemp -d) && chmod 755 "$lists" || return
     set -- -o Dir::State::Lists="$lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
-    timeout 90 apt-get -qq "$@" update >&2
-    candidate "$@"
+    log=$(timeout 90 apt-get -qq "$@" update 2>&1)
+    [ $? != 124 ] || log='apt-get update did not end within 90 s'
+    candidate "$@" || ! command -v apt-get >/dev/null || printf 'apt: %s\n' "$log"
     rm -rf "$lists"
 }
 builds() { for file in $top/builds/*-python"$(python_version)"/complete; do ls "$file"; done; }

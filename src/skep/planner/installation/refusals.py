@@ -62,7 +62,13 @@ def _host_faults(survey: InstallationSurvey, host: HostState) -> Iterator[str]:
     if host.address in survey.wanted.managers:
         if not host.has_systemd:
             yield "a manager needs systemd"
-        yield from platform_of(host).faults() if host.python else ["a manager needs python3: install it"]
+        yield from platform_of(host).faults() if host.python else [_no_python(host)]
+
+
+def _no_python(host: HostState) -> str:
+    if host.apt_error:
+        return f"a manager needs python3, and apt cannot fetch its package lists: {host.apt_error}"
+    return "a manager needs python3: install it"
 
 
 def _foreign_servers(survey: InstallationSurvey) -> Iterator[str]:
