@@ -108,6 +108,8 @@ def test_the_archive_fits_the_host_and_not_the_laptop(wheels: Path, architecture
 def test_an_unfit_host_is_refused_with_all_faults(wheels: Path) -> None:
     with pytest.raises(RefusedError, match=r"Python 3\.10 is too old.*not armv7l.*glibc"):
         fetch(Platform((3, 10), "armv7l", (0, 0)), wheels)
+    with pytest.raises(RefusedError, match=r"Python 3\.15 is too new"):
+        fetch(Platform((3, 15), "x86_64", (2, 42)), wheels)
 
 
 def test_pips_index_is_used_with_a_hidden_login(index, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 
 PYTHON_MIN = (3, 11)
+PYTHON_MAX = (3, 14)
+"""The newest Python for which all locked libraries have wheels. PyYAML has none for 3.15."""
 GLIBC_MIN = (2, 28)
 """The oldest glibc for which all locked libraries have wheels."""
 ARCHITECTURES = ("x86_64", "aarch64")
@@ -34,6 +36,11 @@ class Platform:
             faults.append(
                 f"Python {dotted(self.python)} is too old: a manager needs {dotted(PYTHON_MIN)} or newer, "
                 "as in Debian 12 and Ubuntu 24.04"
+            )
+        if self.python > PYTHON_MAX:
+            faults.append(
+                f"Python {dotted(self.python)} is too new: skep's libraries have wheels only up to "
+                f"{dotted(PYTHON_MAX)}. Use a newer skep, or make this host a worker, which needs no Python"
             )
         if self.architecture not in ARCHITECTURES:
             faults.append(f"a manager must be {' or '.join(ARCHITECTURES)}, not {self.architecture}")
