@@ -1,6 +1,8 @@
 """`skep open`."""
 
 import json
+import os
+import webbrowser
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,6 +12,7 @@ from skep.cli.commands import web
 from tests.api.front_double import FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.shell import Shell
+from tests.e2e.waiting import eventually
 
 
 @pytest.fixture
@@ -56,3 +59,23 @@ def test_the_browser_gets_a_private_file_instead_of_the_key(shell: Shell, tmp_pa
     file = tmp_path / web.REDIRECT_FILE
     assert (argument, file.stat().st_mode & 0o777) == (file.as_uri(), 0o600)
     assert link in file.read_text()
+
+
+def test_a_snaps_browser_gets_a_file_that_is_not_hidden_and_does_not_stay(
+    shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home = tmp_path / "ann"
+    (home / "snap").mkdir(parents=True)
+    (tmp_path / "sleep").write_text(f"#!/bin/sh\nread -r _ <{tmp_path}/time\n")
+    (tmp_path / "sleep").chmod(0o755)
+    os.mkfifo(tmp_path / "time")
+    opened: list[str] = []
+    monkeypatch.setattr(webbrowser, "open", lambda uri: not opened.append(uri))  # type: ignore[func-returns-value]
+    for name, value in {"HOME": home, "BROWSER": "firefox", "PATH": f"{tmp_path}:{os.environ['PATH']}"}.items():
+        monkeypatch.setenv(name, str(value))
+    link = shell.skep("open").out.strip()
+    [file] = home.glob(f"skep-open-*/{web.REDIRECT_FILE}")
+    seen = (opened, file.parent.stat().st_mode & 0o777, link in file.read_text())
+    (tmp_path / "time").write_text("over\n")
+    assert seen == ([file.as_uri()], 0o700, True)
+    eventually(file.parent.exists, False)

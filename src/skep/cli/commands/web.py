@@ -13,8 +13,11 @@ from pathlib import Path
 from skep.cli.client import TIMEOUT_S, Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import emit, flush
+from skep.system.folders import home_or_root
 
 REDIRECT_FILE = "web-open.html"
+REDIRECT_KEPT_S = 120
+"""How long the file for a snap's browser stays. The first start of a snap can take a minute."""
 LOGIN_UID_FILE = "/proc/self/loginuid"
 
 _NO_UID = 2**32 - 1
@@ -142,16 +145,32 @@ def _open_browser(url: str, folder: Path) -> bool:
     """
     if not _has_browser():
         return False
-    path = folder / REDIRECT_FILE
     page = f'<!doctype html><title>skep</title><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n'
     os.environ.pop("TERM", None)  # excludes text browsers, which cannot run the page
     try:
+        path = (_folder_for_snaps() or folder) / REDIRECT_FILE
         with tempfile.NamedTemporaryFile("w", dir=path.parent, prefix=".", delete=False) as file:  # mode 0600
             file.write(page)
         Path(file.name).replace(path)
         return webbrowser.open(path.as_uri())
     except (OSError, ValueError, webbrowser.Error):
         return False
+
+
+def _folder_for_snaps() -> Path | None:
+    """A new private folder that a snap's browser can read, or None if the user has no snaps.
+
+    A snap sees neither the temporary folder nor hidden ones. A process of its own removes the folder, because the
+    command may end before the browser has started.
+    """
+    home = home_or_root()
+    if not (home / "snap").is_dir() or not os.access(home, os.W_OK):
+        return None
+    folder = tempfile.mkdtemp(prefix="skep-open-", dir=home)
+    removal = ["sh", "-c", '(sleep "$1"; rm -rf "$2") &', "skep-open", str(REDIRECT_KEPT_S), folder]
+    quiet = subprocess.DEVNULL
+    subprocess.run(removal, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
+    return Path(folder)
 
 
 def _login_here(uid: int) -> str:
