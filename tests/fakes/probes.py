@@ -41,6 +41,7 @@ class Condition:
     disk: DiskUse = ROOMY
     clock_s: float = 0.0
     ipvs: str = "loaded"
+    memory: str = "limited"
     mtu: int = 1500
     blocks_data: bool = False
     blocks_gossip: bool = False
@@ -143,6 +144,7 @@ class FakeProbes:
         return [
             *_disks(own),
             f"ipvs {own.ipvs}",
+            f"memory {own.memory}",
             "log 40 web.1.abc",
             " ".join(["volumes", *(name for name in volumes if name in host.volumes)]),
             f"node {certificate(today_s, today_s + 90 * DAY_S)}",

@@ -32,6 +32,7 @@ class Check(StrEnum):
     CLOCK = "clock"
     LOGS = "logs"
     IPVS = "ipvs"
+    MEMORY = "memory"
     VOLUMES = "volumes"
     MOUNTS = "mounts"
     FORWARDING = "forwarding"
@@ -168,6 +169,7 @@ class NodeReport:
     clock_s: by how much its clock is certainly ahead of skep's. Negative if it is behind.
     logs: the bytes of each container's log, by the container's name. Only the largest are listed.
     volumes: those of the pinned volumes of which it has a copy that is not empty.
+    limits_memory: whether its kernel has the cgroup controller that enforces memory limits.
     """
 
     disks: tuple[DiskUse, ...] = ()
@@ -177,3 +179,4 @@ class NodeReport:
     volumes: frozenset[str] | None = None
     certificate: Validity | None = None
     root_certificate: Validity | None = None
+    limits_memory: bool | None = None

@@ -60,6 +60,17 @@ def test_an_older_major_version_is_a_warning() -> None:
     assert found == ["ok", "ok", "warning", "warning", "unknown"]
 
 
+@pytest.mark.parametrize(
+    ("versions", "warns"),
+    [(("29.0.0", "28.5.2"), True), (("29.7.2", "29.9.0"), True), (("29.8.0", "29.10.1"), False), (("29.6.2",), False)],
+)
+def test_an_engine_that_loses_names_is_a_warning_but_no_problem(versions: tuple[str, ...], warns: bool) -> None:
+    nodes = [replace(node, engine_version=text) for node, text in zip(ring(len(versions)), versions, strict=True)]
+    found = [one for one in swarm_findings(nodes) if one.check is Check.NAMES]
+    assert [(one.result, "Engine of n0 can" in one.detail) for one in found] == ([("warning", True)] if warns else [])
+    assert not open_findings((), found)
+
+
 def test_a_network_without_a_subnet_fails_and_a_large_probe_avoids_the_others() -> None:
     networks = [network("clash"), network("six", "fd00::/64"), network("tests", "198.18.0.0/24")]
     found = subnets.subnet_findings(subnets.Usage(networks, {}, [], []))

@@ -89,6 +89,7 @@ async def test_each_fault_names_its_node(shop):
         (Condition(addresses=("2a00:1::5",)), {"exposure": "warning"}),
         (Condition(ipvs="missing"), {"ipvs": "warning"}),
         (Condition(ipvs="loadable"), {}),
+        (Condition(memory="unlimited"), {"memory": "warning"}),
     ):
         hosts[node.host.name] = fault
         assert await examined(shop) == {(check, node.host.name, result) for check, result in found.items()}, fault

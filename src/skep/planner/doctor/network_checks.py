@@ -33,7 +33,7 @@ def network_findings(nodes: Sequence[Node], reports: Reports, usage: Usage) -> I
         if public(report.addresses):
             yield on_node(Check.EXPOSURE, node, CheckResult.WARNING, EXPOSED, advice)
         else:
-            yield on_node(Check.EXPOSURE, node, CheckResult.OK, "no interface has a public address")
+            yield on_node(Check.EXPOSURE, node, CheckResult.OK, _NOT_PUBLIC, _BEHIND_NAT)
 
 
 def forwarding_finding(node: Node, report: HostNetwork) -> Finding:
@@ -105,6 +105,9 @@ def _overlaps(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator
 # --- Public addresses
 
 EXPOSED = "the Swarm's ports 2377, 7946 and 4789 listen on a public address, and 4789 has no authentication"
+
+_NOT_PUBLIC = "no interface has a public address, but skep cannot see one behind a cloud's NAT, as at AWS"
+_BEHIND_NAT = "there, close 2377, 7946 and 4789 in the provider's firewall"
 
 _PORTS = ("-p tcp -m multiport --dports 2377,7946", "-p udp -m multiport --dports 7946,4789")
 

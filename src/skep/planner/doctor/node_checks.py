@@ -1,4 +1,4 @@
-"""Judges the report of a node's job: its certificates, disks, clock, logs, IPVS and stale copies of volumes."""
+"""Judges the report of a node's job: its certificates, disks, clock, logs, IPVS, memory and stale copies of volumes."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -170,6 +170,20 @@ def _ipvs(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
     return CheckResult.WARNING, f"{lack}, which no service needs yet", f"{cure} before you use virtual IPs or the mesh"
 
 
+def _memory(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
+    """Check that the kernel enforces memory limits. Without the controller, Docker drops them in silence."""
+    if report.limits_memory is None:
+        return None
+    if report.limits_memory:
+        return _ok("the kernel enforces memory limits")
+    detail = "the kernel ignores memory limits, so one container can take all of the node's memory"
+    advice = (
+        "add `cgroup_enable=memory` to the kernel's command line, and reboot. On Raspberry Pi OS, that is the one "
+        "line of /boot/firmware/cmdline.txt"
+    )
+    return CheckResult.WARNING, detail, advice
+
+
 def _volumes(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
     """Check for copies of volumes that live on another node."""
     if report.volumes is None:
@@ -193,6 +207,7 @@ _JUDGES: Mapping[Check, Callable[[Node, NodeReport, Context], _Verdict | None]] 
     Check.CLOCK: _clock,
     Check.LOGS: _logs,
     Check.IPVS: _ipvs,
+    Check.MEMORY: _memory,
     Check.VOLUMES: _volumes,
 }
 """The function for each check. It returns None if the report lacks its facts."""

@@ -134,6 +134,7 @@ def node_report(log: Sequence[LogLine]) -> NodeReport | None:
         volumes=next(map(frozenset, _words_after(log, "volumes")), None),
         certificate=_validity(log, "node"),
         root_certificate=_validity(log, "root-ca"),
+        limits_memory=next((text == "limited" for text in _texts(log, "memory")), None),
     )
 
 

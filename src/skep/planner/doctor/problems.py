@@ -19,7 +19,16 @@ _REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS)
 A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup.
 """
 
-_ADVISORY = (Check.IPVS, Check.OVERLAP, Check.EXPOSURE, Check.PORTS, Check.PROXIES, Check.DOMAINS)
+_ADVISORY = (
+    Check.IPVS,
+    Check.MEMORY,
+    Check.OVERLAP,
+    Check.EXPOSURE,
+    Check.PORTS,
+    Check.PROXIES,
+    Check.DOMAINS,
+    Check.NAMES,
+)
 """Checks that become problems only if they fail.
 
 Their warnings would be problems that many users can never end, for example behind a cloud's firewall, or with an

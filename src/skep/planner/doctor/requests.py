@@ -39,6 +39,9 @@ NODE_SCRIPT = rf"""
 if [ -e /proc/net/ip_vs ]; then echo ipvs loaded
 elif grep -qs '/ip_vs\.ko' "/host/lib/modules/$(uname -r)/modules.dep"; then echo ipvs loadable
 else echo ipvs missing; fi
+if [ -e /sys/fs/cgroup/memory/memory.limit_in_bytes ] || grep -qsw memory /sys/fs/cgroup/cgroup.controllers; then
+    echo memory limited
+elif [ -e /sys/fs/cgroup/cgroup.controllers ] || [ -e /sys/fs/cgroup/cpu ]; then echo memory unlimited; fi
 {FIND_DATA}
 if [ -n "$data" ] && cd "$data"; then
     du -skx containers/* | sort -rn | head -n 3 | while read -r kib folder; do
@@ -53,7 +56,7 @@ if [ -n "$data" ] && cd "$data"; then
 fi 2>/dev/null
 for _ in $(seq {LIFE_S}); do echo tick; sleep 1; done
 """
-"""Prints a node's disks, IPVS, largest logs, volumes and certificates, and then a `tick` each second.
+"""Prints a node's disks, IPVS, memory controller, largest logs, volumes and certificates, then a `tick` each second.
 
 The arguments are names of volumes. The times of the ticks in the log show the node's clock.
 """

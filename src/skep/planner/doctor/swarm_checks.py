@@ -11,10 +11,13 @@ from skep.planner.doctor.node_checks import on_node
 from skep.planner.explain.object_problems import listing
 from skep.planner.quorum import majority
 
+_LOSES_NAMES = re.compile(r"29\.[0-7]\.")
+"""The Engines that forget the services of a node that was cut off for some seconds (moby/moby#53141)."""
+
 
 def swarm_findings(nodes: Sequence[Node]) -> list[Finding]:
-    """The findings `quorum`, `nodes` and `versions`."""
-    return [_quorum(nodes), *(_presence(node, nodes) for node in nodes), *_versions(nodes)]
+    """The findings `quorum`, `nodes` and `versions`, and the warning of `names`."""
+    return [_quorum(nodes), *(_presence(node, nodes) for node in nodes), *_versions(nodes), *_forgetful(nodes)]
 
 
 def _quorum(nodes: Sequence[Node]) -> Finding:
@@ -48,6 +51,15 @@ def _presence(node: Node, nodes: Sequence[Node]) -> Finding:
         return on_node(Check.NODES, node, CheckResult.WARNING, detail, f"if that is the same machine, {removal}")
     detail = "down, and still in the Swarm" if node.state == "down" else "has not reported to the leader"
     return on_node(Check.NODES, node, CheckResult.WARNING, detail, f"start its machine, or {removal}")
+
+
+def _forgetful(nodes: Sequence[Node]) -> Iterator[Finding]:
+    """Warn of Engines that lose the names of services. No probe would notice, because a new container's name works."""
+    names = sorted(node.name for node in nodes if node.state == "ready" and _LOSES_NAMES.match(node.engine_version))
+    if names and len(nodes) > 1:
+        detail = f"after a short link failure, the Engine of {listing(names)} can lose the names of running services"
+        advice = "upgrade Docker to 29.8 or newer. To bring a name back, run `skep stack restart STACK SERVICE`"
+        yield Finding(Check.NAMES, CheckResult.WARNING, detail, advice)
 
 
 def _versions(nodes: Sequence[Node]) -> Iterator[Finding]:
