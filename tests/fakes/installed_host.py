@@ -10,6 +10,7 @@ from typing import Any
 
 from skep.installation.hosts.host import UP_S
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
+from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import (
     Database,
     ForeignSkep,
@@ -68,6 +69,7 @@ class FakeHost:
         self._network, self.state = network, state
         self.is_dead, self.holder = False, ""
         self.only_client = ""
+        self.in_the_way = HostObstacles()
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
         self.images: dict[str, str] = {}
@@ -133,6 +135,10 @@ class FakeHost:
         leader = self._network.elect()
         role = "leader" if leader == self.address else "follower"
         return LeaderView(self.address, role, leader, f"{leader}:7538", 1, "swarm://prod")
+
+    async def obstacles(self) -> HostObstacles:
+        async with self._operation("examine", needs_lock=False):
+            return self.in_the_way
 
     async def stamp(self, stamp: Stamp) -> None:
         async with self._operation("stamp"):

@@ -12,8 +12,10 @@ import pytest
 from skep.installation.hosts import facts, scripts
 from skep.installation.hosts.server_access import authorized_in, authorized_lines, ssh_files
 from skep.model.errors import RefusedError
+from skep.model.host_obstacles import HostPort, Listener
 from skep.model.installation import HostState, Login, ManagerKey, Membership, Stamp, SwarmState, keys_of, logins_of
 from skep.planner.installation.survey import platform_of
+from skep.plugins.ssh.scripts import REFUSED_SETTINGS
 
 KEY = ManagerKey("192.0.2.11", "ssh-ed25519 AAAA")
 LOGIN = Login("192.0.2.11", "admin", 22, ("ssh-ed25519 BBBB",))
@@ -138,3 +140,53 @@ def test_apts_error_is_kept_if_it_offers_no_python(tmp_path: Path) -> None:
     root = defaultdict(str, offered_python=done.stdout, database="absent")
     state = facts.host_state("192.0.2.11", defaultdict(str), root)
     assert (state.python, state.apt_error) == (None, failed.replace("ann:hunter2", "***"))
+
+
+SOCKETS = """\
+udp UNCONN 0 0    127.0.0.53%lo:53   0.0.0.0:* users:(("systemd-resolve",pid=5,fd=14))
+udp UNCONN 0 0          0.0.0.0:4789 0.0.0.0:*
+tcp LISTEN 0 511           [::]:80      [::]:* users:(("nginx",pid=7,fd=6),("nginx",pid=6,fd=6))
+tcp LISTEN 0 4096       0.0.0.0:443  0.0.0.0:* users:(("docker-proxy",pid=8,fd=4))
+tcp LISTEN 0 4096             *:7946       *:* users:(("dockerd",pid=9,fd=4))
+tcp LISTEN 0 4096             *:8080       *:* users:(("traefik",pid=10,fd=3))"""
+
+
+def test_each_port_has_its_holder() -> None:
+    containers = "a1;npm;;0.0.0.0:443-444->443-444/tcp, :::443->443/tcp, 81/tcp\nb2;edge_web.1.x;edge_web;"
+    told = defaultdict(str, sockets=SOCKETS, cgroups="/proc/7/cgroup:ff\n/proc/10/cgroup:b2", containers=containers)
+    assert facts.host_obstacles(told).listeners == (
+        Listener(HostPort(443), "npm", is_container=True),
+        Listener(HostPort(444), "npm", is_container=True),
+        Listener(HostPort(53, "udp"), "systemd-resolve", is_loopback=True),
+        Listener(HostPort(4789, "udp"), ""),
+        Listener(HostPort(80), "nginx"),
+        Listener(HostPort(8080), "edge_web.1.x", is_container=True, service="edge_web"),
+    )
+
+
+def test_a_manager_tells_the_ports_of_skeps_services() -> None:
+    stores = 'endpoint null\nendpoint {"Mode":"vip"}\nendpoint {"Ports":[{"Protocol":"udp","PublishedPort":53}]}\n0'
+    assert facts.swarm_state(defaultdict(str, engine=MANAGER, stores=stores)).published == {HostPort(53, "udp")}
+
+
+@pytest.mark.parametrize(
+    ("flags", "config", "refused"),
+    [
+        ("", {"live-restore": True, "cluster-store": "etcd://a"}, "live-restore cluster-store"),
+        ("", {"live-restore": False, "cluster-store": "", "iptables": False}, ""),
+        ("--live-restore", {}, "live-restore"),
+        ("--live-restore=false", {}, ""),
+        ("--firewall-backend nftables", {"ip6tables": False}, "firewall-backend=nftables"),
+        ("--iptables=false", {"firewall-backend": "nftables"}, ""),
+        ("", {"firewall-backend": "nftables", "features": {"swarm-nftables": True}}, ""),
+        ("--feature swarm-nftables=true", {"firewall-backend": "nftables"}, ""),
+    ],
+)
+def test_the_settings_that_a_swarm_refuses(tmp_path: Path, flags: str, config: object, refused: str) -> None:
+    (tmp_path / "daemon.json").write_text(json.dumps(config, indent=2))
+    (tmp_path / "pid").write_text(f"..{tmp_path}")
+    (tmp_path / "cmdline").write_text(
+        "\0".join(["dockerd", f"--config-file={tmp_path}/daemon.json", *flags.split(), ""])
+    )
+    script = REFUSED_SETTINGS.replace("/var/run/docker.pid", f"{tmp_path}/pid")
+    assert output_of(f"{script}refused_settings", tmp_path).split() == refused.split()

@@ -5,13 +5,15 @@ import hashlib
 
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
-from skep.installation.steps import POLL_S, StepRunner, logins_to_record
+from skep.installation.steps import POLL_S, StepRunner, logins_to_record, on_each_host
 from skep.installation.surroundings import BuildPlan, Preview, Surroundings
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
+from skep.model.host_obstacles import HostObstacles
 from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
+from skep.planner.installation.obstacles import obstacle_refusals, port_claims
 from skep.planner.installation.refusals import refusals, running_site_refusal
 from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, plan_install
 from skep.planner.installation.survey import Consent, InstallationSurvey, Wanted, addresses, platform_of
@@ -46,7 +48,7 @@ class Installer:
         """
         async with self._visit:
             survey = await self._examine_all()
-            if reasons := refusals(survey):
+            if reasons := [*refusals(survey), *await self._obstacle_refusals(survey)]:
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
             plan, preview, builds = await self._plan(survey)
             faults = list(shortfalls(survey, plan))
@@ -124,6 +126,17 @@ class Installer:
         """
         is_stamped = state.stamp is not None and state.stamp.installation == self._wanted.stamp.installation
         return is_stamped or state.address in self._wanted.listed
+
+    async def _obstacle_refusals(self, survey: InstallationSurvey) -> list[str]:
+        """Ask the hosts that begin to use a port whether anything is in the way."""
+        claims = port_claims(survey, self._outside.workloads)
+        found: dict[str, HostObstacles] = {}
+
+        async def ask(address: str) -> None:
+            found[address] = await self._visit.hosts[address].obstacles()
+
+        await on_each_host(sorted({address for claim in claims for address in claim.hosts}), ask)
+        return list(obstacle_refusals(survey, claims, found))
 
     # --- The plan
 

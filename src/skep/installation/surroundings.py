@@ -9,6 +9,7 @@ from typing import Protocol
 from skep.installation.hosts.host import Host
 from skep.model.host_platform import Platform
 from skep.model.installation import HostState
+from skep.model.spec import WorkloadSpec
 from skep.specs.endpoints import SshTarget
 
 Connect = Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
@@ -123,6 +124,7 @@ class Surroundings:
     """Everything outside the folder that an install uses.
 
     `holder` names this user and computer in the lock. Without a `builder`, nothing is built.
+    `workloads` are the services that the leader is to run.
     """
 
     connect: Connect
@@ -131,3 +133,4 @@ class Surroundings:
     program: Program
     holder: str
     builder: Builder | None = None
+    workloads: Sequence[WorkloadSpec] = ()

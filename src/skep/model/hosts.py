@@ -36,6 +36,7 @@ class HostFacts:
     has_docker: false also after an installation by skep that was interrupted.
     engine: None without Docker, without sudo, or if it does not respond. `engine_error` then says why.
     routes: the destinations and gateways of its routes.
+    refused_settings: those of its Docker that a Swarm refuses, as far as the login may read them.
     """
 
     machine_id: str
@@ -49,6 +50,7 @@ class HostFacts:
     engine: EngineInfo | None = None
     engine_error: str = ""
     routes: tuple[IPv4Network, ...] = ()
+    refused_settings: tuple[str, ...] = ()
 
     @property
     def ranges(self) -> tuple[IPv4Network, ...]:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
+from skep.model.host_obstacles import HostPort
 from skep.model.leadership import LeaderView
 
 SSH_CONFIG = "/opt/skep/ssh/config"
@@ -95,6 +96,7 @@ class SwarmState:
     has_quorum: this manager has just read from the Swarm.
     stores: the controller names of skep's stores in the Swarm. None means unknown.
     controllers: the controller names in the labels of its services. Empty without a quorum.
+    published: the ports of those services.
     error: why the membership or the stores are unknown.
     """
 
@@ -107,6 +109,7 @@ class SwarmState:
     stores: tuple[str, ...] | None = None
     error: str = ""
     controllers: tuple[str, ...] = ()
+    published: frozenset[HostPort] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
 from skep.model.engine import Node, Service
+from skep.model.host_obstacles import setting_faults
 from skep.model.hosts import HostFacts, HostRecord, HostSpec, Install
 from skep.model.json import list_at
 from skep.model.machine import MemberHealth, node_health
@@ -48,6 +49,8 @@ def host_faults(host: HostSpec, facts: HostFacts) -> Iterator[str]:
             f"skep installs Docker only on Debian and Ubuntu, and this is {facts.system}. Install Docker yourself, "
             "and set Install: none"
         )
+    if not facts.in_swarm:
+        yield from setting_faults(facts.refused_settings)
     if str(ip_address(host.address)) not in facts.addresses:
         yield (
             f"{facts.hostname} does not have this address; it has {', '.join(facts.addresses) or 'none'}. List the "

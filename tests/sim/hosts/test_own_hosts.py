@@ -76,7 +76,7 @@ def test_all_faults_of_all_hosts_are_reported_at_once() -> None:
         site.hosts[A].login_error = "Permission denied"
         site.change(B, sudo_error="a password is required", ahead_s=-45.0)
         site.change(C, has_docker=False, installable=False, system="Alpine", hostname="twin")
-        site.change(D, addresses=("192.0.2.9",), hostname="twin")
+        site.change(D, addresses=("192.0.2.9",), hostname="twin", refused_settings=("live-restore",))
         await site.sim.world.engines.engine(f"sim://{E}").init_swarm(E)
         with pytest.raises(InvalidError) as caught:
             await site.apply(managers(A, B, C), workers(D, E))
@@ -87,6 +87,7 @@ def test_all_faults_of_all_hosts_are_reported_at_once() -> None:
             ("1", "45 s behind"),
             ("2", "this is Alpine"),
             ("2", f"host name twin, like {D}"),
+            ("0", "refuses to join a Swarm with live-restore"),
             ("0", "it has 192.0.2.9"),
             ("0", f"host name twin, like {C}"),
             ("1", "is in a Swarm that is not cluster managers"),

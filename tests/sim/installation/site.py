@@ -18,6 +18,7 @@ from skep.installation.surroundings import Builder, Preview, Program, Surroundin
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
 from skep.model.source import SourceOptions
+from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
 from skep.settings.installed import AGE_KEY_FILE, KEY_FILE
 from skep.specs.endpoints import SshTarget
@@ -81,6 +82,7 @@ class Site:
         self.is_rebuild, self.is_settled = False, True
         self.source: SourceOptions | None = None
         self.builder: Builder | None = None
+        self.workloads: Sequence[WorkloadSpec] = ()
 
     # --- The user
 
@@ -100,7 +102,7 @@ class Site:
         files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
         settings = FolderSettings("prod", {}, {}, self.settings, files, self.source)
         outside = Surroundings(
-            self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder
+            self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder, self.workloads
         )
         return run(Installer(self.folder, settings, outside, Consent(**consent), is_dry=is_dry).run)
 

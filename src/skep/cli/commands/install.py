@@ -30,8 +30,10 @@ from skep.installation.stack_files import setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
+from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.folder import FolderStack
+from skep.specs.stack_service import workload_of
 
 
 def install(
@@ -86,7 +88,7 @@ def install(
     leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
     leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
-    outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder)
+    outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder, _workloads(stacks))
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
@@ -140,6 +142,11 @@ def _warn(folder: Folder, stacks: Sequence[FolderStack], converted: Mapping[str,
     files = sorted({file for of_stack in converted.values() for file in of_stack})
     for warning in (*ignored_parts(folder, stacks), *map(line_end_warning, files)):
         say(f"Warning: {plain(str(warning))}")
+
+
+def _workloads(stacks: Sequence[FolderStack]) -> list[WorkloadSpec]:
+    specs = (stack.spec for stack in stacks)
+    return [workload_of(service, spec.name, spec.cluster) for spec in specs for service in spec.contents.services]
 
 
 def _program(wheels: str | None) -> Program:

@@ -17,10 +17,12 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
 from skep.model.errors import shortened
 from skep.model.host_networks import own_addresses
+from skep.model.host_obstacles import HostObstacles, HostPort
 from skep.model.installation import (
     Database,
     ForeignSkep,
@@ -95,6 +97,12 @@ def _apt_error(log: str) -> str:
     return shortened(hide_logins(lines[-1].strip())) if lines else ""
 
 
+def host_obstacles(root: Facts) -> HostObstacles:
+    """Read the output of `OBSTACLES`."""
+    settings = {*root["settings"].split(), *root["running_settings"].split()}
+    return HostObstacles(tuple(sorted(settings)), read_listeners(root["sockets"], root["cgroups"], root["containers"]))
+
+
 def _version(text: str) -> tuple[int, int] | None:
     """The first MAJOR.MINOR in a text, or None."""
     found = re.search(r"(\d+)\.(\d+)", text)
@@ -165,12 +173,18 @@ def swarm_state(root: Facts) -> SwarmState:
 
 
 def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
-    """Add a manager's listing of skep's stores and controllers. Its last line is the listing's exit code."""
+    """Add a manager's listing of skep's stores, controllers and ports. Its last line is the listing's exit code."""
     output, _, exit_code = listing.rpartition("\n")
     if exit_code != "0":
         return replace(swarm, error=shortened(output, 300) or "the Swarm does not respond")
+    endpoints = map(json.loads, _names_in("endpoint", output))
+    ports = (port for endpoint in endpoints for port in (endpoint or {}).get("Ports") or ())
     return replace(
-        swarm, has_quorum=True, stores=_names_in("store", output), controllers=_names_in("controller", output)
+        swarm,
+        has_quorum=True,
+        stores=_names_in("store", output),
+        controllers=_names_in("controller", output),
+        published=frozenset(HostPort(port.get("PublishedPort", 0), port.get("Protocol", "tcp")) for port in ports),
     )
 
 

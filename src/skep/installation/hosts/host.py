@@ -5,6 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
+from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp
 from skep.model.leadership import LeaderView
 
@@ -37,6 +38,9 @@ class Host(Protocol):
 
     async def examine(self) -> HostState:
         """Read the host's state. This changes nothing, and needs neither Python nor Docker."""
+
+    async def obstacles(self) -> HostObstacles:
+        """Read the settings and the taken ports that may be in the way of a Swarm or a service."""
 
     async def stamp(self, stamp: Stamp) -> None:
         """Record on the host which installation changes it, and at which serial."""

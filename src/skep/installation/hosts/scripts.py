@@ -188,7 +188,8 @@ setup() {
 stores() {
     timeout 30 docker config ls --filter label=skep.store --format 'store {{.Label "skep.store"}}' 2>&1 &&
         services=$(timeout 30 docker service ls --quiet --filter label=skep.controller)
-    code=$? format='controller {{index .Spec.Labels "skep.controller"}}'
+    code=$?
+    format='controller {{index .Spec.Labels "skep.controller"}}{{println}}endpoint {{json .Spec.EndpointSpec}}'
     # A job's service may be gone by now.
     [ -z "${services-}" ] || timeout 30 docker service inspect --format "$format" $services
     echo $code
@@ -262,6 +263,27 @@ engine_facts | { host_facts </dev/null; cat; }
 """
 )
 """Prints the facts that `facts.host_state` reads, as lines of NAME=BASE64."""
+
+OBSTACLES = (
+    docker_scripts.REFUSED_SETTINGS
+    + r"""
+sockets=$(ss -Hlntup 2>/dev/null)
+cgroups() {
+    printf %s "$sockets" | grep -o 'pid=[0-9]*' | sed 's|pid=\(.*\)|/proc/\1/cgroup|' | sort -u |
+        xargs -r grep -HEo '[0-9a-f]{64}'
+}
+tell settings refused_settings
+tell sockets printf %s "$sockets"
+tell cgroups cgroups
+if has_docker; then
+    # The file may have changed since Docker has read it.
+    tell running_settings timeout 30 docker info --format '{{if .LiveRestoreEnabled}}live-restore{{end}}'
+    tell containers timeout 30 docker ps --no-trunc \
+        --format '{{.ID}};{{.Names}};{{.Label "com.docker.swarm.service.name"}};{{.Ports}}'
+fi
+"""
+)
+"""Prints the facts that `facts.host_obstacles` reads."""
 
 LOOK_AT_SERVER = r"""
 tell restarts property NRestarts

@@ -20,6 +20,7 @@ from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
+from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
 from skep.model.leadership import LeaderView
 from skep.specs.endpoints import SshTarget
@@ -221,6 +222,9 @@ class SshHost:
             checksum = await self._run("read the store's key", 'sha256sum <"$file"', file=key_file)
             return replace(state, foreign=replace(foreign, store_key_sha256=checksum.split()[0]))
         return state
+
+    async def obstacles(self) -> HostObstacles:
+        return facts.host_obstacles(facts.encoded_facts(await self._run("list its ports", scripts.OBSTACLES)))
 
     async def stamp(self, stamp: Stamp) -> None:
         files = {"stamp.json": msgspec.json.encode(stamp)}

@@ -105,6 +105,7 @@ def _facts(output: str, wall_s: float) -> HostFacts:
         sudo_error=values["sudo"].strip(),
         installable=values["installable"] == "yes",
         has_docker=values["docker"] == "yes",
+        refused_settings=tuple(values.get("refused", "").split()),
     )
 
 

@@ -14,8 +14,29 @@ has_docker() {
 }
 """
 
+REFUSED_SETTINGS = r"""
+refused_settings() (
+    pid=$(cat /var/run/docker.pid)
+    flags=$(tr '\0' ' ' <"/proc/${pid:-0}/cmdline")
+    file=$(printf %s "$flags" | sed -nE 's/.*--config-file[= ]([^ ]+).*/\1/p')
+    config=$(tr -d ' \t\r\n' <"${file:-/etc/docker/daemon.json}")
+    case "$flags $config" in *live-restore* | *cluster-* | *nftables*) ;; *) exit 0 ;; esac
+    sets() { printf %s "$flags $config" | grep -Eq "\"$1\":\"?$2|(--| |=)$1[= ]$2${3:+|--$1 }"; }
+    ! sets live-restore true switch || echo live-restore
+    ! sets cluster-store '[^"]' || echo cluster-store
+    ! sets cluster-advertise '[^"]' || echo cluster-advertise
+    ! sets firewall-backend nftables || sets iptables false || sets swarm-nftables true switch ||
+        echo firewall-backend=nftables
+) 2>/dev/null
+"""
+"""Defines `refused_settings`, which names the settings of Docker's file and flags that its `isSwarmCompatible` refuses.
+
+The file may hold secrets, so it stays on the host.
+"""
+
 EXAMINE = (
     COMMON
+    + REFUSED_SETTINGS
     + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
     + """\
 yes_if() { if "$@"; then echo yes; else echo no; fi; }
@@ -34,6 +55,7 @@ echo "installable=$(yes_if is_debian)"
 echo "docker=$(yes_if has_docker)"
 echo "addresses=$(addresses | tr '\\n' ' ')"
 echo "routes=$(routes | tr '\\n' ';')"
+echo "refused=$(refused_settings | tr '\\n' ' ')"
 echo "sudo=$(sudo_error | tr '\\n' ' ')"
 echo "time=$(date +%s)"
 """
