@@ -65,7 +65,7 @@ def test_rebuilt_hosts_are_no_majority() -> None:
     ("dead", "wanted", "told"),
     [
         ([A], C, "nothing to recover"),
-        ([A, B, C], "", "found no manager"),
+        ([A, B, C], "", "`skep install --restore`"),
         ([A, B], A, f"Choose one of: {C}"),
         ([A, B], D, f"Choose one of: {C}"),
     ],

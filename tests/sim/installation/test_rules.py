@@ -247,7 +247,8 @@ def test_managers_that_agree_on_their_list_are_one_swarm() -> None:
 
 
 def test_a_surviving_worker_prevents_a_new_swarm() -> None:
-    assert "no manager of the Swarm answers" in refusal(rebuilt(installed([A], [B]), A), **ALL_FLAGS)
+    told = refusal(rebuilt(installed([A], [B]), A), **ALL_FLAGS)
+    assert "no manager of the Swarm answers" in told and "add --restore to bring the data back" in told
 
 
 def test_hosts_of_another_swarm_are_refused() -> None:

@@ -44,7 +44,7 @@ def plan_recovery(
     if not left:
         raise RefusedError(
             "found no manager of the installation's Swarm to recover from. Bring one back. If all are gone for good, "
-            f"use `skep install --new-swarm`{causes}"
+            f"rebuild the site from its backups with `skep install --restore`{causes}"
         )
     managers = {*left, *(address for host in filter(is_manager, hosts) for address in host.swarm.managers)}
     alive = managers.intersection((*left, *stuck, *denying))

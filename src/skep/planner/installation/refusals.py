@@ -191,7 +191,8 @@ def _swarm(survey: InstallationSurvey) -> Iterator[str]:
     elif not survey.has_quorum and not any(host.setup and host.swarm.id for host in survey.hosts):
         yield (
             "no manager of the Swarm answers with a quorum, so its store cannot be read. List its managers, and bring "
-            "them back. If all are gone for good, run `docker swarm leave --force` on the others, and add --new-swarm"
+            "them back. If all are gone for good, run `docker swarm leave --force` on the others. Then add --restore "
+            "to bring the data back, or add --new-swarm to start without it"
         )
         yield from _skipped_lines(survey)
 
