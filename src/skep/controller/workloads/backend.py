@@ -160,12 +160,14 @@ def _stopped(desired: Desired) -> Desired:
 
 def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, static: bool) -> Resolved:
     """Record the cluster, and its kind, on which the workload may have members from now on."""
-    record = replace(resolved.record, made_static=static or resolved.record.made_static)
-    if not document.removed:
+    record = resolved.record
+    if static and not record.made_static:
+        record = replace(record, made_static=True)
+    if not document.removed and record.made_for != document.uid:
         record = replace(record, made_for=document.uid)
     if not record.made_on:
         record = replace(record, made_on=kind.value, made_in=resolved.cluster)
-    return replace(resolved, record=record)
+    return resolved if record is resolved.record else replace(resolved, record=record)
 
 
 def _is_elsewhere(document: SpecDocument, record: Record) -> bool:
