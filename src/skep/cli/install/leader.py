@@ -117,6 +117,7 @@ class ApiLeader:
         if self.pull or not self.handover.has_stacks:
             # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
             asked = None if self._rebuild_plan else client
+            are_new = is_new or bool(self._rebuild_plan)
             stacks = plan_stacks(
                 asked,
                 self.stacks,

@@ -296,7 +296,7 @@ def plan_stacks(
 ) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first.
 
-    With `is_new`, no Swarm runs yet, so all stacks are new.
+    With `is_new`, the install forms the Swarm or rebuilds the site, so all stacks are new.
     """
     if client is None:
         return _uncompared(stacks, adopt, pull, "", is_new=is_new)
