@@ -124,7 +124,7 @@ class ApiLeader:
                 adopt=self.adopt,
                 no_backup=self.no_backup,
                 pull=self._pull(),
-                is_new=is_new,
+                is_new=are_new,
                 login_for=self.settings.login_for,
             )
         self._told = stacks.lines
