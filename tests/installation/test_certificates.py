@@ -97,6 +97,14 @@ def install(secrets: Secrets) -> FolderSettings:
     return settings
 
 
+def run_block(name: str, directory: str) -> None:
+    """Run a named block of the manual, with this directory as `$certs`."""
+    pages = guides.ACCESS + (guides.ROOT / "docs/internals/access.md").read_text()
+    [script] = re.findall(rf"```sh {name}\n(.*?)```", pages, re.S)
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    subprocess.run(["bash", "-ec", script], env=os.environ | {"PATH": path, "certs": directory}, check=True)
+
+
 def addresses(settings: FolderSettings) -> tuple[str, ...]:
     return alternative_names(renewal_request(read_certs(settings.files["tls_cert"])[0]))
 
@@ -141,11 +149,22 @@ def test_a_ca_in_the_state_directory_serves_until_the_folder_has_one(secrets, tm
 def test_the_manual_moves_a_ca_into_the_folder(secrets, tmp_path):
     old = tmp_path / "old"
     certs(f"ca --dir {old}")
-    [script] = re.findall(r"```sh import\n(.*?)```", (guides.ROOT / "docs/internals/access.md").read_text(), re.S)
-    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    subprocess.run(["bash", "-ec", script], env=os.environ | {"PATH": path, "certs": str(old)}, check=True)
+    run_block("import", str(old))
     files = install(secrets).files
     assert is_signed_by(read_certs(files["tls_cert"])[0], read_certs((old / "ca.pem").read_bytes())[0])
+
+
+@pytest.mark.slow
+def test_the_manual_rotates_the_folders_ca(secrets, servers):
+    install(secrets)
+    signers = []
+    for step in ("both", "renewed", "new"):
+        run_block(step, "certs")
+        files = install(secrets).files
+        [own] = read_certs(files["tls_cert"])
+        signers.append([is_signed_by(own, ca) for ca in read_certs(files["tls_client_ca"])])
+    assert signers == [[False, True], [True, False], [True]]
+    assert set(states().values()) == {"valid"}
 
 
 # --- The servers' files
