@@ -1,6 +1,7 @@
 """A secret stands in for a stack's `.env`: the stack keeps its values, and no message shows them."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -71,10 +72,16 @@ def test_encryption_keeps_the_values_of_both_readings(
     assert container(read(secrets).stack)["Env"] == [f"DB_PASSWORD={from_file}", "URL=db://s3cret", "http_proxy="]
 
 
-def test_the_secret_is_listed_read_and_changed(secrets: Secrets) -> None:
+@pytest.mark.parametrize("serial", [0, 1])
+def test_the_format_rises_and_only_an_installed_folder_is_told(secrets: Secrets, serial: int) -> None:
     assert secrets.folder.marker.format == 1
-    assert "installation.json" in run_skep("secret", "encrypt-env", "shop").out
+    Path("installation.json").write_bytes(replace(secrets.folder.marker, serial=serial).encode())
+    assert ("installation.json" in run_skep("secret", "encrypt-env", "shop").out) == bool(serial)
     assert Folder.open(None).marker.format == 2
+
+
+def test_the_secret_is_listed_read_and_changed(secrets: Secrets) -> None:
+    assert run_skep("secret", "encrypt-env", "shop").code == 0
     assert "shop@env" in run_skep("secret", "ls").out
     assert "encrypted already" in run_skep("secret", "encrypt-env", "shop").err
     PLAIN.write_bytes(secrets.get("shop@env") + b"NEW=1\n")

@@ -117,7 +117,8 @@ def _first_encryption_lines(secrets: Secrets, stack: str) -> list[str]:
 
 
 def _announce_format(folder: Folder, before: int) -> None:
-    if folder.marker.format != before:
+    """Ask for a commit of the marker if its format has risen. A new folder's first install asks for that anyway."""
+    if folder.marker.format != before and folder.marker.serial:
         marker = display_path(folder.path / MARKER_FILE)
         say(f"Commit {marker} too. It now keeps out skep 0.4.0 and older, which would miss these variables.")
 
