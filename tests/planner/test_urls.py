@@ -195,6 +195,15 @@ def test_unknown_proxies_are_soon_asked_for_again() -> None:
     assert watched(replace(known, inside=None)).pause_s < watched(known).pause_s
 
 
+@pytest.mark.parametrize(
+    ("causes", "advice"), [(["node", "db"], "Begin with the failed host"), (["node"], "See the"), (["db"], "See the")]
+)
+def test_an_error_after_the_loss_of_a_needed_host_points_at_that_host(causes: list[str], advice: str) -> None:
+    known = {"node": Disruption("", is_of_hosts=True, is_accident=True), "db": Disruption("db has no ready replica")}
+    failing = [replace(probe(at_s, 500), disruptions={id: known[id] for id in causes}) for at_s in (30, 60)]
+    assert record(probe(0), *failing).advice.startswith(advice)
+
+
 @pytest.mark.parametrize("is_accident", [False, True])
 def test_a_round_excuses_a_dead_domain_unless_another_host_fails(is_accident: bool) -> None:
     disruptions = {"node": Disruption("", is_of_hosts=True, is_accident=is_accident)}

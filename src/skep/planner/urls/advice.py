@@ -17,6 +17,9 @@ from skep.planner.urls.targets import ProxyReply, Result
 LOGGED_MAX = 300
 """Characters of a proxy's error in an advice."""
 
+HOST_FIRST = "Begin with the failed host, and the services that wait for it. `skep status` has the steps for each."
+"""For an error of the application or its proxy, while a host has failed and a needed service has no replica."""
+
 _LOGS = "See the logs of the service and of its proxy."
 _LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
 _PORT = "The proxy may not reach the service. Check the port in its labels, and that both share a network."

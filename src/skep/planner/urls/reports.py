@@ -74,7 +74,7 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
         is_new=not (has_answered or any(proxy.status for proxy in proxies)),
     )
     if watch.is_down(result):
-        reply, advice = failure_of(result)
+        reply, advice = failure_of(result, watch.causes(result))
         is_planned = view.state is not UrlState.FAILING or (watch.is_planned and not watch.record.failure)
         return replace(view, detail=reply.detail, cause=_cause(result, watch), advice="" if is_planned else advice)
     if not result.is_served:

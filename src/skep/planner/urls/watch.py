@@ -4,11 +4,12 @@ import hashlib
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from http import HTTPStatus
 
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL
 from skep.model.urls import ANSWER_S, ProxyFailure, UrlRecord, UrlReply, UrlState
-from skep.planner.urls.advice import proxy_advice, serving_advice, way_advice
+from skep.planner.urls.advice import HOST_FIRST, proxy_advice, serving_advice, way_advice
 from skep.planner.urls.disruptions import Disruption, Disruptions
 from skep.planner.urls.targets import Result
 
@@ -127,9 +128,15 @@ def labels_digest(spec: WorkloadSpec) -> str:
     return hashlib.sha256(ascii(labels).encode()).hexdigest()[:16]
 
 
-def failure_of(result: Result) -> tuple[UrlReply, str]:
-    """The reply and the advice of a target that is down."""
-    return (result.outside, way_advice(result)) if result.is_served else (result.reply, serving_advice(result))
+def failure_of(result: Result, causes: Sequence[Disruption] = ()) -> tuple[UrlReply, str]:
+    """The reply and the advice of a target that is down, with the known events that may explain it."""
+    if result.is_served:
+        return result.outside, way_advice(result)
+    has_lost_host = any(cause.is_accident for cause in causes)
+    has_lost_service = any(not cause.is_of_hosts and cause.state is UrlState.FAILING for cause in causes)
+    if has_lost_host and has_lost_service and result.reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return result.reply, HOST_FIRST
+    return result.reply, serving_advice(result)
 
 
 def stopped(watch: Watch) -> Watch:
@@ -244,7 +251,7 @@ def _failed(watch: Watch, probe: Probe, down: Sequence[Result]) -> Watch:
     if not (lasting or watch.record.failure):
         return watch
     failed_s = probe.wall_s - (probe.at_s - watch.failing_s)
-    return replace(watch, record=_with_failure(watch.record, lasting or down, failed_s))
+    return replace(watch, record=_with_failure(watch, lasting or down, failed_s))
 
 
 def _has_lasted(watch: Watch, name: str, now_s: float, is_accident: bool) -> bool:
@@ -254,9 +261,10 @@ def _has_lasted(watch: Watch, name: str, now_s: float, is_accident: bool) -> boo
     return name in watch.record.down or now_s - watch.down_s[name] >= grace_s
 
 
-def _with_failure(record: UrlRecord, down: Sequence[Result], failed_s: float) -> UrlRecord:
+def _with_failure(watch: Watch, down: Sequence[Result], failed_s: float) -> UrlRecord:
     """The record with its problem. The reply changes only with its status or fault: a detail may differ each time."""
-    reply, advice = failure_of(down[0])
+    record = watch.record
+    reply, advice = failure_of(down[0], watch.causes(down[0]))
     if record.failure and (record.failure.status, record.failure.fault) == (reply.status, reply.fault):
         reply = record.failure
     return replace(record, failure=reply, failed_s=record.failed_s or failed_s, down=_names(down), advice=advice)
