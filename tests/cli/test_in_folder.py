@@ -150,7 +150,7 @@ def test_the_folder_loads_no_server_code(host: SshHost, shell: Shell) -> None:
     result = shell.process("status", environ={"PYTHONVERBOSE": "1", "SKEP_SOCKET": ""})
     loaded = re.findall(r"^import '(skep\S*)'", result.err, re.MULTILINE)
     assert (result.code, "skep.installation.managers" in loaded) == (0, True)
-    assert "skep.model.spec" not in loaded  # it would delay the login
+    assert not {"skep.model.spec", "skep.model.stack"} & {*loaded}  # they would delay the login
     assert [name for name in loaded if re.match(SERVER_CODE, name)] == []
 
 

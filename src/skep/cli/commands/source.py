@@ -8,7 +8,8 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, plain
 from skep.cli.polling import poll, wait_ended
-from skep.cli.source_tables import PATH, PLAN_S, plan_lines, progress_text, short, state_text, status_lines
+from skep.cli.source_reports import plan_lines, status_lines
+from skep.cli.source_tables import PATH, PLAN_S, progress_text, short, state_text
 from skep.cli.tables import View
 from skep.cli.wait import open_progress
 from skep.model.durations import duration_text

@@ -21,6 +21,7 @@ from skep.model.nodes import GROUP_LABEL, NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import ClusterState, Health, Life, Role
 from skep.node_drain import MANAGERS
+from skep.plugins.flavors.attachments import attachments_of
 from skep.plugins.flavors.swarm_host import HostCluster
 from skep.plugins.flavors.swarm_nodes import (
     ASSOCIATION,
@@ -44,7 +45,6 @@ from skep.plugins.flavors.swarm_script import (
     init_script,
     read_swarm,
 )
-from skep.plugins.flavors.vanilla import attachments_of
 from skep.plugins.init_scripts import after, check_template, sample_spec, sample_values, script_of, template_values
 from skep.plugins.registry import GROUP_TAG
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engines, Fetch

@@ -21,7 +21,7 @@ from skep.model.nodes import NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import Role
 from skep.model.text_cache import cache_recent
-from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
+from skep.plugins.flavors.attachments import AttachmentProperties, attachment_faults
 from skep.specs.endpoints import is_address
 from skep.specs.go_json import Decode, check_types, text, without_nulls
 from skep.specs.schema import After, Properties, documented

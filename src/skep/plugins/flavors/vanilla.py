@@ -1,9 +1,5 @@
-"""Flavor `vanilla`: adds Init, tags and attachments as written (infrakit-compat.md 4.2).
+"""Flavor `vanilla`: adds Init, tags and attachments as written (infrakit-compat.md 4.2)."""
 
-Attachments, such as disks, outlive their machine. They are keyed by logical ID, or by `*` for every machine.
-"""
-
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -11,58 +7,16 @@ import msgspec
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
-from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth
+from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.model.text_cache import cache_recent
+from skep.plugins.flavors.attachments import AttachmentProperties, attachment_faults, attachments_of
 from skep.plugins.init_scripts import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
 from skep.specs.schema import Properties
 from skep.specs.validation import read
-
-# --- Attachments, also used by the flavor `swarm`
-
-EVERY = "*"
-
-
-class AttachmentProperties(Properties):
-    """A resource to attach to a machine. Any type is accepted: the instance plugin knows which it can attach."""
-
-    id: str
-    type: str
-
-
-Attachments = Mapping[str, Sequence[AttachmentProperties]]
-
-
-def attachment_faults(attachments: Attachments, logical_ids: Sequence[str], lenient: bool = False) -> Iterator[Fault]:
-    """Validate attachments against the group's logical IDs (infrakit-compat.md 4.1).
-
-    `lenient` reports InfraKit's error texts without a path, as InfraKit does.
-    """
-    for logical_id, items in attachments.items():
-        path = f"Attachments.{logical_id}"
-        if logical_id not in (EVERY, *logical_ids):
-            yield Fault(
-                f"LogicalID {logical_id} used for an attachment but is not in group LogicalIDs", "" if lenient else path
-            )
-        for index, item in enumerate(items):
-            for name, text in (("ID", item.id), ("Type", item.type)):
-                if not text:
-                    yield Fault("must not be empty", f"{path}[{index}].{name}")
-    for id, count in Counter(item.id for items in attachments.values() for item in items if item.id).items():
-        if count > 1:
-            yield Fault(f"Attachment {id} specified more than once", "" if lenient else "Attachments")
-
-
-def attachments_of(attachments: Attachments, logical_id: str | None) -> tuple[Attachment, ...]:
-    """Return the attachments for `*`, followed by the member's own."""
-    items = [*attachments.get(EVERY, ()), *attachments.get(logical_id or "", ())]
-    return tuple(Attachment(item.id, item.type) for item in items)
-
-
-# --- Plugin
 
 _TYPES: Mapping[str, Decode] = {"Init": texts, "Tags": text_map}
 _ZEROS = {"Init": RawJson(b'""'), "Tags": RawJson(b'""'), "Attachments": RawJson(b"[]")}
