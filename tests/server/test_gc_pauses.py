@@ -26,6 +26,7 @@ class Clock:
 
 @pytest.fixture
 def clock() -> Iterator[Clock]:
+    gc.unfreeze()  # an earlier test may have loaded a command
     told = Clock()
     freezer = Freezer(told)
     gc.callbacks.append(freezer)

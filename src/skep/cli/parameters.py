@@ -1,9 +1,11 @@
 """The parts of a row in the command table: the command, and its options and arguments as Click's parameters."""
 
 import gc
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
+from types import ModuleType
 from typing import Any
 
 import click
@@ -43,12 +45,20 @@ class Command:
     def load(self) -> Callable[..., int | None]:
         """Import the function, which returns an exit code or None."""
         module, name = self.function.split(":")
-        gc.disable()  # imports make many objects and little garbage, so collections would only slow them down
-        try:
-            function: Callable[..., int | None] = getattr(import_module(f"skep.cli.commands.{module}"), name)
-        finally:
-            gc.enable()
+        function: Callable[..., int | None] = getattr(_imported(f"skep.cli.commands.{module}"), name)
         return function
+
+
+def _imported(name: str) -> ModuleType:
+    """Import a module, and keep the garbage collector from scanning its objects, which live as long as the process."""
+    if name in sys.modules:
+        return sys.modules[name]
+    gc.disable()
+    try:
+        return import_module(name)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def switch(name: str, *flags: str, help: str) -> click.Parameter:

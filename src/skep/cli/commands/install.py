@@ -7,13 +7,13 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.source import Handover, converted_files, ignore_warnings, line_end_warning
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, plain, say
@@ -33,6 +33,9 @@ from skep.model.folder import MARKER_FILE
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.folder import FolderStack
+
+if TYPE_CHECKING:
+    from skep.cli.install.rebuild import Rebuilder
 from skep.specs.stack_service import workload_of
 
 
@@ -83,7 +86,7 @@ def install(
         raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets)
-    rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version) if allowed.restore else None
+    rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
     leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
@@ -94,6 +97,19 @@ def install(
     say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
+
+
+def _rebuilder(
+    settings: FolderSettings,
+    stacks: Sequence[FolderStack],
+    terminal: Terminal,
+    empty: Sequence[str],
+    at_s: float | None,
+    any_version: bool,
+) -> "Rebuilder":
+    from skep.cli.install.rebuild import Rebuilder  # noqa: PLC0415 - only a rebuild needs the planners of backups
+
+    return Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version)
 
 
 def _leader(

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from skep.cli.client import Client, is_outage
 from skep.cli.command_table import WAIT_S
@@ -10,7 +11,6 @@ from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
 from skep.cli.install.machines import Machines
-from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded
 from skep.cli.install.source import Handover
@@ -26,6 +26,9 @@ from skep.model.installation import HostState
 from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget
+
+if TYPE_CHECKING:  # only a rebuild waits for its imports
+    from skep.cli.install.rebuild import Rebuilder
 
 
 @dataclass
@@ -51,7 +54,7 @@ class ApiLeader:
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store that had no server to tell its names before the plan."""
-    rebuilder: Rebuilder | None = None
+    rebuilder: "Rebuilder | None" = None
     _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Empty unless this install is a rebuild."""
     _delivered_by: Client | None = None
