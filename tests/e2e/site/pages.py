@@ -12,7 +12,7 @@ _BLOCK = re.compile(r"^```(\w+) ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _VARYING = (
     r"\d{4}-\d\d-\d\d[ T][\d:]{8}Z",
     r"\b[0-9a-f]{8,}\b",
-    r"\b\d[\d.]* ?(?:s|m|min|KiB|MiB)(?:\d+s)?\b",
+    r"\b\d[\d.]* ?(?:ms|s|m|min|KiB|MiB|rows)(?:[\d.]+s)?\b",
     r"\bhost\d\b",
     r"\b\d+\.\d+\.\d+\.\d+\b",
 )

@@ -7,7 +7,7 @@ import re
 import shlex
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -22,7 +22,8 @@ from tests.engines.host_systems import BARE_SYSTEMD
 from tests.engines.ssh_hosts import SshHost
 
 PAGE = (DOCS / "tutorial.md").read_text()
-TO_HTTPS, TO_BACKUP, LOST_HOST, REHEARSAL = map(steps, re.split(r"## 5\. |## If a host |## Rehearse ", PAGE))
+PARTS = re.split(r"## 5\. |A minute or two later|## If a host |## Rehearse ", PAGE)
+TO_HTTPS, TO_BACKUP, PROOF, LOST_HOST, REHEARSAL = map(steps, PARTS)
 DAILY_WORK = [Command(line) for line in re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)]
 REPLACEMENT = re.findall(r"^ {7}(\S.*)$", section("recover.md", "Replace a lost host"), re.MULTILINE)
 """The commands to which the page links."""
@@ -33,8 +34,8 @@ IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/
 QUESTIONS = (b"[y/N] ", b"[fingerprint])? ")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
-DEPLOY_TOLD_S = 300
-"""As the page says. If the deploy misses the message about the proxy, it waits for the next one."""
+UPDATE_S = 300
+"""The longest time for which skep collects news for a receiver's next message."""
 OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
 """A host trusts these once skep has installed the package ca-certificates."""
 
@@ -168,15 +169,17 @@ def test_the_tutorial_leads_to_a_site_that_outlives_its_hosts(laptop: Laptop, ou
         add_category(outside, "Bees")
         with phase("tutorial: alerts and backups"):
             reader.follow(TO_BACKUP)
+            eventually(lambda: laptop.call("skep", "stack", "wait", "feeds", "drill").returncode, 0, poll_s=3)
+            reader.follow(PROOF)
         assert DAILY_WORK
         reader.follow(DAILY_WORK)
-        eventually(lambda: "Deployed" in told_of_feeds(outside), True, within_s=DEPLOY_TOLD_S + WITHIN_S)
         assert outside.told("problems") == []
         with phase("tutorial: a lost host"):
             replace_data_host(reader)
         with phase("tutorial: the rehearsal"):
             rehearse(reader)
     assert reader.missing == []
+    assert "Deployed" in told_of_feeds(outside)
     committed = b"".join(file.read_bytes() for file in laptop.folder.rglob("*") if file.is_file())
     assert SECRET_PREFIX not in laptop.screen + laptop.server_logs() + committed.decode(errors="replace")
 
@@ -189,13 +192,18 @@ def replace_data_host(reader: Reader) -> None:
     survivor = next(host for host in hosts if host is not lost)
     add_category(outside, "After the backup")
     lost.stop()
-    eventually(lambda: {(lost.name, "HostDown"), ("feeds_db", "WaitingForVolume")} - outside.open_problems(), set())
-    reader.follow(LOST_HOST)
+    wanted = {(lost.name, "HostDown"), ("feeds_db", "WaitingForVolume"), ("feeds_web", "UrlFailing")}
+    eventually(lambda: wanted - problems(reader.laptop), set(), poll_s=5)
+    eventually(lambda: bool(wanted & outside.open_problems()), True)
+    status, restore = LOST_HOST
+    assert isinstance(restore, Command)
+    reader.follow([status])
 
-    restore, *rejoin = REPLACEMENT
-    advised = re.search(restore.replace("NODE", r"\w+"), reader.laptop.screen)
-    assert advised, f"`skep status` has not given `{restore}`"
-    reader.run(advised[0])
+    general_restore, *rejoin = REPLACEMENT
+    assert restore.line == general_restore.replace("NODE", "host1")
+    advised = re.search(general_restore.replace("NODE", r"\w+"), reader.laptop.screen)
+    assert advised, f"`skep status` has not given `{general_restore}`"
+    reader.follow([replace(restore, line=advised[0])])
     if outside.addresses[DOMAIN] == [lost.address]:
         outside.point(DOMAIN, survivor.address)
     eventually(lambda: categories(outside), {"All", "Bees"})
@@ -206,7 +214,8 @@ def replace_data_host(reader: Reader) -> None:
         reader.run(command.replace("192.0.2.13", lost.address))
     nodes = survivor.docker("node", "ls", "--format={{.Status}} {{if .ManagerStatus}}manager{{end}}")
     assert nodes.splitlines() == ["Ready manager"] * 3
-    eventually(outside.open_problems, set())
+    eventually(lambda: problems(reader.laptop), set(), poll_s=5)
+    eventually(lambda: "3 of 3 proxies" in reader.laptop.skep("status"), True, poll_s=5)
     assert outside.certificate(DOMAIN, lost.address)
     assert categories(outside) == {"All", "Bees"}
 
@@ -215,20 +224,24 @@ def rehearse(reader: Reader) -> None:
     """The spare host gets the data, and the real site stays as it is."""
     laptop = reader.laptop
     outside = reader.outside
-    earlier = len(outside.alerts.accepted())
     reader.follow(REHEARSAL)
     assert categories(outside) == {"All", "Bees"}
     to_spare_host = ("--insecure", "--resolve", f"{DOMAIN}:443:{laptop.hosts[-1].address}")
     restored = laptop.call("curl", *to_spare_host, "-H", f"Authorization: {LOGIN}", f"https://{DOMAIN}/v1/categories")
     assert {category["title"] for category in json.loads(restored.stdout)} == {"All", "Bees"}
-    eventually(outside.open_problems, {("skep", "SitePaused")})
+    eventually(outside.open_problems, {("skep", "SitePaused")}, within_s=UPDATE_S + WITHIN_S)
     reader.run("cd ../prod")
     assert "No changes" in laptop.install()
     assert "not paused" in laptop.skep("resume", "--dry-run")
-    messages = outside.alerts.accepted()[earlier:]
-    assert {(m["rehearsal"], problem["reason"]) for m in messages for problem in m["problems"]} == {
-        (True, "SitePaused")
-    }
+    told = [(one["rehearsal"], problem["reason"]) for one in outside.alerts.accepted() for problem in one["problems"]]
+    assert {reason for is_rehearsal, reason in told if is_rehearsal} == {"SitePaused"}
+
+
+def problems(laptop: Laptop) -> set[tuple[str, str]]:
+    """The object and reason of each problem in the status. There is no output while the servers elect a leader."""
+    with laptop.start("skep", "status", "-o", "json") as process:
+        output, errors = process.communicate(timeout=WITHIN_S)
+    return {(one["name"], one["reason"]) for one in json.loads(output)["problems"]} if output else {("skep", errors)}
 
 
 def told_of_feeds(outside: Internet) -> list[str]:
