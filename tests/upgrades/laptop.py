@@ -1,20 +1,29 @@
-"""The installation's folder of a recording, beside its key. Only `diary` is deployed: the others would call out."""
+"""The installation's folder of a recording, beside its key. Only `DELIVERED` run: the others would call out."""
 
 import json
+from dataclasses import asdict
 from pathlib import Path
 
 import trustme
 
+from skep.installation.builds.builder import keys_digest
+from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import read_settings
-from skep.installation.stack_files import read_stacks
+from skep.installation.stack_files import read_records, read_stacks
+from skep.model.build_record import BuildRecord, encode_records
+from skep.model.folder import BUILDS_FILE
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget
 from tests.upgrades.written import STACK_FILES, stack_file
 
 PASSWORD = "protects-nothing"
+DELIVERED = ("diary", "notes")
+BUILD = BuildRecord(
+    "b20260102-030405-0a0b0c0", "c" * 40, False, "0123456789abcdef", "192.0.2.11", "2026-01-02T03:04:05Z"
+)
 
 SETTINGS = """
 [repositories.offsite]
@@ -57,6 +66,44 @@ secrets:
 volumes:
   data:
 """
+NOTES = """\
+x-skep:
+  compose: true
+  backup: {to: offsite, before_release: without-stop}
+services:
+  web:
+    build: {context: ../../../notes, args: {RELEASE: "1"}}
+    stop_grace_period: 1s
+    deploy: {endpoint_mode: dnsrr}
+    labels: {password: "${PASSWORD}"}
+    volumes: [./uploads:/uploads, ./app.ini:/etc/app.ini:ro, ../../secrets/password.age:/etc/password:ro]
+  db:
+    image: postgres:17
+    deploy: {endpoint_mode: dnsrr}
+    environment: {POSTGRES_DB: notes, POSTGRES_PASSWORD: "${PASSWORD}"}
+    volumes: [./db:/var/lib/postgresql/data]
+    x-skep: {database: postgres}
+"""
+PROJECT = """\
+x-skep: {compose: true, backup: offsite}
+services:
+  web:
+    build: ../../../project
+    container_name: project
+    env_file: .env
+    tmpfs: /tmp
+    shm_size: 128m
+    ports: ["127.0.0.1:8080:8080"]
+    networks: [back]
+    volumes: [./.env:/app/.env, ./start.sh:/start.sh, ./Data/My Files:/files:z]
+    x-skep: {domain: project.example.org, port: 8080}
+  migrate:
+    image: app:3
+    restart: "no"
+networks:
+  back: {driver: bridge}
+"""
+"""A Compose file with the keys that an installation reads in a way of its own."""
 WITH_FILES = stack_file(
     {"image": "app:${TAG}", "configs": ["ca"], "x-skep": {"url": "https://shop.example.org", "ca_file": "ca.pem"}},
     configs={"ca": {"file": "ca.pem"}},
@@ -67,11 +114,16 @@ def write(home: Path) -> None:
     """The installation has the name of the scenario's cluster `own`."""
     manager, worker = (NewHost(SshTarget(address, "admin"), address) for address in ("192.0.2.11", "192.0.2.12"))
     folder = Scaffold(home / "own", "own", "ops@example.org", {"XDG_CONFIG_HOME": str(home)}).write([manager], [worker])
-    folder.settings_path.write_text(folder.settings_path.read_text() + SETTINGS)
+    folder.settings_path.write_text(f'builder = "{worker.address}"\n{folder.settings_path.read_text()}{SETTINGS}')
     _unlock(home).put("password", PASSWORD.encode())
     _unlock(home).put("env", b"TOKEN=1\n")
     files = {f"written-{number}/compose.yaml": json.dumps(file) for number, file in enumerate(STACK_FILES)} | {
         "diary/compose.yaml": DIARY,
+        "notes/compose.yaml": NOTES,
+        "notes/.env": f"PASSWORD={PASSWORD}\n",
+        "notes/app.ini": "title = Bees\n",
+        "project/compose.yaml": PROJECT,
+        "project/start.sh": "#!/bin/sh\n",
         "site/compose.yaml": json.dumps(WITH_FILES),
         "site/.env": "TAG=3\n",
         "site/ca.pem": trustme.CA().cert_pem.bytes().decode(),
@@ -79,6 +131,9 @@ def write(home: Path) -> None:
     for name, text in files.items():
         (folder.stacks_path / name).parent.mkdir(exist_ok=True)
         (folder.stacks_path / name).write_text(text)
+    (folder.path / BUILDS_FILE).write_bytes(encode_records({"notes/web": BUILD, "project/web": BUILD}))
+    encrypt_env(_unlock(home), "notes", replace=False)
+    _unlock(home).put("project@env", b'TOKEN="two words"  # a comment\n')
 
 
 def _unlock(home: Path) -> Secrets:
@@ -90,11 +145,22 @@ def stacks(home: Path) -> dict[str, FolderStack]:
     return {stack.spec.name: stack for stack in read_stacks(secrets.folder, secrets)}
 
 
+def delivered(home: Path) -> list[FolderStack]:
+    """The stacks that the scenario has deployed. An older recording lacks some of them."""
+    return [stack for name, stack in stacks(home).items() if name in DELIVERED]
+
+
 def facts(home: Path) -> dict[str, object]:
-    """Every later release must read the same from the folder."""
+    """Every later release must read the same from the folder. With other `keys`, a rebuild would refuse a build."""
     secrets = _unlock(home)
+    settings = read_settings(secrets.folder, secrets)
+    builds = [build for stack in stacks(home).values() for build in stack.stack.builds]
     return {
         "hosts": {host.address: host.group for host in secrets.folder.hosts()},
-        "settings": read_settings(secrets.folder, secrets).document,
+        "settings": settings.document,
+        "builder": settings.builder,
         "marks": {name: stack.mark for name, stack in stacks(home).items()},
+        "format": secrets.folder.marker.format,
+        "builds": {name: asdict(record) for name, record in read_records(secrets.folder).items()},
+        "keys": {build.name: keys_digest(secrets.folder, build, secrets.key.digest) for build in builds},
     }

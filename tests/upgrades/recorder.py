@@ -50,7 +50,7 @@ endpoints = ["unix://{HOME}/e.sock"]
 endpoints = ["unix://{HOME}/own/e.sock"]
 """
 
-SETS = "stacks/diary/backups?stored=true"
+SETS = [f"stacks/{name}/backups?stored=true" for name in laptop.DELIVERED]
 STATE_FILES = ("skep.db", "skep.toml", "m/*.tags.json", "instances/*")
 
 UNREAD = frozenset({"TLSInfo", "RegistryConfig", "Plugins", "GraphDriver", "MaskedPaths", "ReadonlyPaths", "Warnings"})
@@ -141,8 +141,9 @@ def _told(skep: Server) -> dict[str, Any]:
     views = observed(skep.socket)
     histories = {key: ask(skep.socket, f"/v1/{key.replace('/', 's/')}/history") for key in views}
     answers = {route: ask(skep.socket, f"/v1/{route}") for route in ROUTES}
-    backups = ask(skep.socket, f"/v1/{SETS}")
-    answers[SETS] = {name: backups[name] for name in ("sets", "transfers", "lastProof")}
+    for route in SETS:
+        backups = ask(skep.socket, f"/v1/{route}")
+        answers[route] = {name: backups[name] for name in ("sets", "transfers", "lastProof")}
     assert all(answers.values()), answers
     return {"views": views, "histories": histories, "answers": answers}
 

@@ -9,13 +9,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from skep.cli.client import Client
+from skep.cli.install.builds import builds_of, copy_builds
 from skep.cli.install.stacks import deliver_stacks
 from tests.e2e.machine import docker
 from tests.e2e.shop import create_secret
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.e2e.world import World
-from tests.engines import restic
+from tests.engines import postgres, restic
 from tests.engines.host import HostEngine
 from tests.upgrades import laptop
 
@@ -76,13 +77,19 @@ def play(user: User, own: HostEngine) -> None:
 
 
 def _deliver_and_back_up(user: User, own: HostEngine) -> None:
-    """A stack arrives as from `skep install`, and gets a set with a dump and a proof. The restore marks its node."""
+    """Stacks arrive as from `skep install`, and each gets a set with a dump and a proof. The restore marks its node."""
     laptop.write(home := user.skep.state / "laptop")
     restic.build_restic(own)
     create_secret(own.folder / "docker.sock", "password", laptop.PASSWORD)
-    deliver_stacks(Client(user.skep.socket), [laptop.stacks(home)["diary"]], timeout_s=WITHIN_S)
-    for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
-        user.skep.run("stack", *command, "diary", *WAIT)
+    postgres.build_like_official(own, "postgres:17")
+    stacks = laptop.delivered(home)
+    for build in builds_of(stacks):
+        own.docker("tag", IMAGE, build.image)
+    copy_builds(Client(user.skep.socket), "own", builds_of(stacks))
+    deliver_stacks(Client(user.skep.socket), stacks, timeout_s=WITHIN_S)
+    for name in laptop.DELIVERED:
+        for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
+            user.skep.run("stack", *command, name, *WAIT)
     user.secrets |= dict.fromkeys(own.docker("secret", "ls", "--quiet").split(), laptop.PASSWORD)
 
 

@@ -102,9 +102,9 @@ async def test_the_same_files_change_nothing_and_rotate_nothing(release: str) ->
             changes = json.loads(await skep.run(*map(skep.moved, command), "-o", "json"))
             assert {one["change"] for one in changes} == {"unchanged"}, changes
         if "folder" in told:
-            delivered = [laptop.stacks(skep.recording / "laptop")["diary"]]
+            delivered = laptop.delivered(skep.recording / "laptop")
             plan = await asyncio.to_thread(plan_stacks, Client(skep.socket), delivered)
-            assert [line for line in plan.lines if "diary" in line] == []
+            assert [line for line in plan.lines if any(name in line for name in laptop.DELIVERED)] == []
         assert await get(skep, "status?fresh=true")
         assert await shown(skep) == facts(told["views"])
 

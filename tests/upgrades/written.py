@@ -191,6 +191,10 @@ RUNS = {
 CRON_LABELS = {f"swarm.cronjob.{k}": v for k, v in {"enable": "true", "schedule": "@hourly", "replicas": "2"}.items()}
 BACKUP = {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s"}
 SETS = {"x-skep": {"backup": {**BACKUP, "keep": {"daily": 7}, "before_release": True, "drill": "@weekly"}}}
+USUAL_SETS = {"x-skep": {"backup": "offsite"}}
+URL = {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}
+DOMAIN = {"domain": "shop.example.org", "port": 8080}
+MARIADB = {"image": "mariadb:11.4", "environment": {"MARIADB_ROOT_PASSWORD": "a"}, "volumes": ["data:/var/lib/mysql"]}
 
 STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({"x-skep": {"leave": ["replicas", "image"], "rollback": "keep"}}),
@@ -199,12 +203,19 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, {"x-skep": {"disposable": True}}),
     stack_file({}, {"x-skep": {"backup": {"to": "offsite"}}}),
     stack_file({}, {"x-skep": {"backup": {**BACKUP, "keep": {name.lower(): n for name, n in KEEP.items()}}}}),
-    stack_file({"x-skep": {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}}),
+    stack_file({"x-skep": URL}),
     stack_file({}, {"x-skep": {"backup": {"while": "stopped"}}}, **SETS),
     stack_file({"x-skep": {"dump_of": "data", "dump": "save $$SKEP_HOST", "load": "load", "verify": "check"}}, **SETS),
     stack_file(
         {"environment": {"PGDATA": "/data", "POSTGRES_PASSWORD": "a"}, "x-skep": {"database": "postgres"}}, **SETS
     ),
     stack_file({"x-skep": {"domain": ["shop.example.org", "example.org"], "port": 80, "middlewares": ["auth@file"]}}),
+    stack_file({"volumes": [], "healthcheck": {"test": "check"}, "x-skep": DOMAIN}),
+    stack_file({"networks": ["default", "proxy"], "x-skep": DOMAIN | URL}, networks={"proxy": {"external": True}}),
+    stack_file({"x-skep": {"domain": "Bücher.example.org.", "port": 80}}),
+    stack_file({}, **USUAL_SETS),
+    stack_file({}, {"x-skep": {"backup": "offsite"}}),
+    stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "before_release": "without-stop"}}}),
+    stack_file({**MARIADB, "x-skep": {"database": "mariadb", "verify": "check"}}, **USUAL_SETS),
 ]
-"""The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""
+"""The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`."""

@@ -118,9 +118,7 @@ class FolderBuilder:
         return present
 
     def _keys(self, build: ServiceBuild) -> str:
-        """A digest of the build's inputs that its commit does not cover."""
-        dockerfile = Source(self._folder.path, build).outer_dockerfile()
-        return self._digest(json.dumps(build.keys, sort_keys=True).encode() + dockerfile)[:16]
+        return keys_digest(self._folder, build, self._digest)
 
     def _is_recorded_source(self, build: ServiceBuild, record: BuildRecord, source: Source) -> bool:
         return not record.dirty and record.keys == self._keys(build) and source.equals(record.commit)
@@ -261,6 +259,12 @@ class FolderBuilder:
                 write_atomically(path, encode_records(after), sync=True, mode=PUBLIC_MODE)
             self.has_recorded = True
             self._on_recorded()
+
+
+def keys_digest(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str]) -> str:
+    """A digest of the build's inputs that its commit does not cover. Records store it, so it must never change."""
+    dockerfile = Source(folder.path, build).outer_dockerfile()
+    return digest(json.dumps(build.keys, sort_keys=True).encode() + dockerfile)[:16]
 
 
 def _described(origin: Origin | BuildRecord) -> str:
