@@ -53,7 +53,7 @@ PARTS = (
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),
     Part("recovery", "Crashes of skep, and lost or restored state"),
     Part("failover", "Stores, and several servers", "store contract/test_store.py"),
-    Part("upgrades", "The recordings of released versions", "upgrades"),
+    Part("upgrades", "The recordings of released versions, and a real upgrade", "upgrades"),
     Part("web", "The web page, in Chromium", "web"),
     Part("packaging", "The scripts, the wheel and the images", "test_*.py"),
     Part("site", "All features together, on hosts with systemd"),

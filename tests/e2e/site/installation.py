@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from itertools import cycle, islice
 from pathlib import Path
 
 from skep.docker.node_image import Entry
@@ -100,11 +101,11 @@ class Site:
 
 
 @contextmanager
-def installed_site(laptop: Laptop) -> Iterator[Site]:
-    """A Swarm that runs the proxies. The volumes of the shop will be on `data_host`."""
+def installed_site(laptop: Laptop, host_count: int = 3) -> Iterator[Site]:
+    """A Swarm that runs the proxies. The volumes of the shop will be on `data_host`. A single host has all roles."""
     with ExitStack() as stack:
         with phase("site: images and hosts"), ThreadPoolExecutor(1) as thread:
-            booting = thread.submit(laptop.boot, 3)
+            booting = thread.submit(laptop.boot, host_count)
             outside = stack.enter_context(internet(laptop.network))
             for image in _shop_images(laptop.network.engine):
                 outside.publish(image)
@@ -112,7 +113,7 @@ def installed_site(laptop: Laptop) -> Iterator[Site]:
         with phase("site: skep, the Swarm and the proxy"):
             _write_folder(laptop, outside)
             laptop.install()
-            site = Site(laptop, outside, *laptop.hosts)
+            site = Site(laptop, outside, *islice(cycle(laptop.hosts), 3))
             site.point(DOMAIN)
             for volume in VOLUMES:
                 laptop.skep("volume", "pin", volume, site.data_host.name)
