@@ -1,12 +1,15 @@
 """The installation's folder of a recording, beside its key. Only `DELIVERED` run: the others would call out."""
 
 import json
+import time
 from dataclasses import asdict
 from pathlib import Path
 
 import trustme
 
+from skep.certificates.ca import Use, wanted
 from skep.installation.builds.builder import keys_digest
+from skep.installation.certificates import InstalledCertificates, record_revocation, revoked_names
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
 from skep.installation.scaffold import NewHost, Scaffold
@@ -25,6 +28,12 @@ BUILD = BuildRecord(
     "b20260102-030405-0a0b0c0", "c" * 40, False, "0123456789abcdef", "192.0.2.11", "2026-01-02T03:04:05Z"
 )
 
+CENTURY_DAYS = 36_500
+
+TOP_SETTINGS = """\
+builder = "192.0.2.12"
+tls_listen = ":2476"
+"""
 SETTINGS = """
 [repositories.offsite]
 url = "s3:https://s3.example.org/backups"
@@ -114,7 +123,8 @@ def write(home: Path) -> None:
     """The installation has the name of the scenario's cluster `own`."""
     manager, worker = (NewHost(SshTarget(address, "admin"), address) for address in ("192.0.2.11", "192.0.2.12"))
     folder = Scaffold(home / "own", "own", "ops@example.org", {"XDG_CONFIG_HOME": str(home)}).write([manager], [worker])
-    folder.settings_path.write_text(f'builder = "{worker.address}"\n{folder.settings_path.read_text()}{SETTINGS}')
+    folder.settings_path.write_text(TOP_SETTINGS + folder.settings_path.read_text() + SETTINGS)
+    _write_certificates(_unlock(home))
     _unlock(home).put("password", PASSWORD.encode())
     _unlock(home).put("env", b"TOKEN=1\n")
     files = {f"written-{number}/compose.yaml": json.dumps(file) for number, file in enumerate(STACK_FILES)} | {
@@ -134,6 +144,15 @@ def write(home: Path) -> None:
     (folder.path / BUILDS_FILE).write_bytes(encode_records({"notes/web": BUILD, "project/web": BUILD}))
     encrypt_env(_unlock(home), "notes", replace=False)
     _unlock(home).put("project@env", b'TOKEN="two words"  # a comment\n')
+
+
+def _write_certificates(secrets: Secrets) -> None:
+    """A CA that outlives the tests, the certificates of a colleague and of the servers, and a revoked name."""
+    certificates = InstalledCertificates(secrets)
+    certificates.make_ca(time.time(), CENTURY_DAYS)
+    certificates.make("ann", wanted("ann", (Use.CLIENT,)), time.time(), CENTURY_DAYS - 1)
+    certificates.save_server_pair(certificates.server_pair(time.time())[0])
+    record_revocation(secrets.folder, "eve", is_revoked=True)
 
 
 def _unlock(home: Path) -> Secrets:
@@ -159,6 +178,9 @@ def facts(home: Path) -> dict[str, object]:
         "hosts": {host.address: host.group for host in secrets.folder.hosts()},
         "settings": settings.document,
         "builder": settings.builder,
+        "trusted": settings.files.get("tls_client_ca", b"").decode(),
+        "certificates": list(InstalledCertificates(secrets).names()),
+        "revoked": sorted(revoked_names(secrets.folder)),
         "marks": {name: stack.mark for name, stack in stacks(home).items()},
         "format": secrets.folder.marker.format,
         "builds": {name: asdict(record) for name, record in read_records(secrets.folder).items()},
