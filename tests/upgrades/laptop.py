@@ -39,6 +39,10 @@ SETTINGS = """
 url = "s3:https://s3.example.org/backups"
 secrets = {RESTIC_PASSWORD_FILE = "password"}
 
+[repositories.second]
+url = "rest:https://backups.example.org/"
+secrets = {RESTIC_PASSWORD_FILE = "password"}
+
 [registries."registry.example.org"]
 username = "ann"
 password_file = "secrets/password.age"
@@ -78,7 +82,7 @@ volumes:
 NOTES = """\
 x-skep:
   compose: true
-  backup: {to: offsite, before_release: without-stop}
+  backup: {to: second, before_release: without-stop}
 services:
   web:
     build: {context: ../../../notes, args: {RELEASE: "1"}}

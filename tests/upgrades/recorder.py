@@ -43,6 +43,11 @@ url = "{HOME}/repository"
 secrets = {{RESTIC_PASSWORD_FILE = "password"}}
 check = "never"
 
+[repositories.second]
+url = "{HOME}/second"
+secrets = {{RESTIC_PASSWORD_FILE = "password"}}
+check = "never"
+
 [clusters.plain]
 endpoints = ["unix://{HOME}/e.sock"]
 
@@ -101,7 +106,7 @@ def record(commit: str, target: Path) -> None:
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:
     HOME.mkdir(mode=0o700)
-    for folder in ("own", "files", "repository"):
+    for folder in ("own", "files", "repository", "second"):
         (HOME / folder).mkdir()
     for name, engine in (("host", host), ("own", own)):
         (folder_of(HOME, name) / "e.sock").symlink_to(engine.folder / "docker.sock")
@@ -149,9 +154,10 @@ def _told(skep: Server) -> dict[str, Any]:
 
 
 def _is_pruned(skep: Server) -> bool:
-    """Otherwise a job would fall due in the recording."""
-    upkeep = decode(UpkeepRecord, _documents(skep)[f"{UPKEEP_PATH}offsite"])
-    return bool(upkeep.pruned_s) and not upkeep.has_garbage
+    """Otherwise a job would fall due in the recording. A repository is pruned once a day, so each has only one set."""
+    documents = _documents(skep)
+    records = [decode(UpkeepRecord, documents[UPKEEP_PATH + name]) for name in ("offsite", "second")]
+    return all(record.pruned_s and not record.has_garbage for record in records)
 
 
 def _documents(skep: Server) -> dict[str, bytes]:
