@@ -49,8 +49,8 @@ clean_images = true  # removes unused images when a disk is nearly full
 # [notify.ops]
 # url_file = "secrets/alerts.age"
 
-# Backups. Create both secrets with `skep secret set NAME`, and give each stack file a policy such as
-# `x-skep: {{backup: {{to: offsite, schedule: "0 3 * * *", keep: {{daily: 7}}, drill: "0 5 * * 0"}}}}`.
+# Backups. Create both secrets with `skep secret set NAME`. Give each stack file `x-skep: {{backup: offsite}}`,
+# and each database's service `x-skep: {{database: postgres}}` or `mariadb`.
 # [repositories.offsite]
 # url = "s3:https://s3.example.org/backups"
 # secrets = {{RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}}
