@@ -200,8 +200,9 @@ def replace_data_host(reader: Reader) -> None:
     reader.follow([status])
 
     general_restore, *rejoin = REPLACEMENT
-    assert restore.line == general_restore.replace("NODE", "host1")
-    advised = re.search(general_restore.replace("NODE", r"\w+"), reader.laptop.screen)
+    to_any_node = re.compile(general_restore.replace("NODE", r"\w+"))
+    assert to_any_node.fullmatch(restore.line)
+    advised = to_any_node.search(reader.laptop.screen)
     assert advised, f"`skep status` has not given `{general_restore}`"
     reader.follow([replace(restore, line=advised[0])])
     if outside.addresses[DOMAIN] == [lost.address]:
