@@ -123,6 +123,26 @@ def test_no_plain_key_is_in_the_folder_or_beside_it(secrets, servers, tmp_path):
     assert "--force" in certs(f"export ann {tmp_path}/ann --pem", exits=1)
 
 
+def test_no_export_for_a_browser_goes_into_the_folder(secrets, servers, tmp_path):
+    assert "skep certs export ann ~/ann.p12`" in certs("export ann", exits=1)
+    assert not list(secrets.folder.path.rglob("*.p12"))
+    certs(f"export ann {tmp_path}/ann.p12")
+
+
+def test_a_new_ca_in_the_folders_directory_is_encrypted_also_with_dir(secrets, tmp_path):
+    certs("ca --dir certs")
+    certs("client ann --dir certs")
+    assert [path for path, data in contents(tmp_path).items() if data and b"PRIVATE KEY" in data] == []
+
+
+def test_a_plain_ca_in_the_folders_directory_stays_plain(secrets, tmp_path):
+    certs(f"ca --dir {tmp_path}/old")
+    (tmp_path / "old").rename("certs")
+    certs("ca --dir certs --force")
+    certs("client ann --dir certs")
+    assert not list(Path("certs").rglob("*.age"))
+
+
 def test_git_takes_all_files_despite_a_rule_against_pem(secrets, servers):
     (secrets.folder.path / ".gitignore").write_text("*.pem")
     script = "git init -q && git ls-files --others --ignored --exclude-standard"

@@ -34,12 +34,13 @@ def ca_installation(named: str | None, *, for_new_ca: bool = False) -> Folder | 
     """The installation whose certs/ the command means, or None.
 
     An installation without a CA may rely on the one in the state directory. That one is meant if skep.toml names TLS
-    files, or if it exists and the command creates no CA.
+    files, or if it exists and the command creates no CA. With --dir, a first CA in certs/ is the installation's.
     """
     if named:
         with suppress(SkepError):
             path = absolute(named)
-            if path.name == CERTS and has_ca(owner := Folder.open(path.parent)):
+            is_first = for_new_ca and not CertificateFolder(path).has_ca()
+            if path.name == CERTS and (has_ca(owner := Folder.open(path.parent)) or is_first):
                 return owner
         return None
     around = _installation_here()

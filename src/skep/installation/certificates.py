@@ -134,18 +134,24 @@ class InstalledCertificates(CertificateFolder):
         chosen = names or [name for name in self.names() if name not in revoked]
         return super().renew(chosen, now_s, days) if chosen else []
 
-    def _client_pair(self, name: str, now_s: float) -> Pair:
-        self._refuse_revoked(name)
-        return super()._client_pair(name, now_s)
+    def export(self, name: str, path: Path, password: str, now_s: float, *, force: bool = False) -> None:
+        """Also raises RefusedError for a file inside the installation's folder."""
+        self._refuse_export(name, path, f"~/{name}.p12")
+        super().export(name, path, password, now_s, force=force)
 
     def export_pem(self, name: str, path: Path, now_s: float, *, force: bool = False) -> None:
         """Also raises RefusedError for a directory inside the installation's folder."""
+        self._refuse_export(name, path, f"~/{name} --pem")
+        super().export_pem(name, path, now_s, force=force)
+
+    def _refuse_export(self, name: str, path: Path, example: str) -> None:
+        """Raise RefusedError for a revoked name, and for a path that git would take."""
+        self._refuse_revoked(name)
         if path.resolve().is_relative_to(self.installation.path):
             raise RefusedError(
-                f"the key of {name} would be committed with the folder: name a directory outside it, "
-                f"as in `skep certs export {name} ~/{name} --pem`"
+                f"the key of {name} would be committed with the folder: name a place outside it, "
+                f"as in `skep certs export {name} {example}`"
             )
-        super().export_pem(name, path, now_s, force=force)
 
     def _refuse_revoked(self, name: str) -> None:
         if name in revoked_names(self.installation):

@@ -126,7 +126,7 @@ def export(name: str, file: str | None, pem: bool, folder: str | None, force: bo
 
     \b
     Examples:
-      skep certs export ann
+      skep certs export ann ~/ann.p12
       skep certs export ann ~/ann --pem
       skep certs export dashboard /srv/share/dashboard.p12
     """
