@@ -246,6 +246,29 @@ def test_a_stack_waits_until_its_repository_has_opened(
     assert seen == deploys
 
 
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_the_store_gets_the_revoked_names_that_only_the_folder_has(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, is_refused: bool
+) -> None:
+    server, stored, deploys = Server(group("prod", {A: "healthy"}), group("workers", {})), [], []
+    server.responses["/v1/revocations"] = [{"name": "ann", "whenSeconds": 7}, {"name": "bob", "whenSeconds": 0}]
+
+    def post(path: str, body: Any = None, *_: object) -> object:
+        if path == "/v1/revocations":
+            if is_refused:
+                raise ServerRefusalError(409, {"error": "refused"})
+            stored.append(body["name"])
+        return []
+
+    monkeypatch.setattr(server, "post", post)
+    monkeypatch.setattr("skep.cli.install.leader.deliver_stacks", lambda *_, **__: deploys.append("all"))
+    settings = FolderSettings("prod", {}, {}, {}, {"revoked.txt": b"ann\nbob\neve\n" + b"#" * 65})
+    leader = ApiLeader(machines, settings, [], "build", False, _clients={frozenset(): server})
+    with pytest.raises(CommandError, match="would accept them again") if is_refused else nullcontext():
+        leader.deliver([], [], {}, lambda: None)
+    assert (stored, deploys) == ([] if is_refused else ["bob", "eve"], ["all"])
+
+
 def test_a_rebuild_pauses_before_the_first_group_and_no_running_site(machines: Machines) -> None:
     server, settings = Server(), FolderSettings("prod", {}, {}, {}, {})
     server.responses = {"/v1/installation/pause": {"isPaused": True}}

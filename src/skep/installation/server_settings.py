@@ -20,13 +20,14 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 from cryptography.x509 import load_pem_x509_certificates
 
-from skep.certificates.ca import Pair
+from skep.certificates.ca import NAME_MAX, Pair
 from skep.docker.registry_auth import DOCKER_HUB, login_in
 from skep.installation.certificates import CERTS, InstalledCertificates, has_ca, revoked_names, revoked_text
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.folder import STORE_KEY
+from skep.model.installed import names_in
 from skep.model.restic import Repository
 from skep.model.s3_addresses import S3_FORM, lacks_bucket
 from skep.model.source import SourceOptions
@@ -100,6 +101,12 @@ class FolderSettings:
         """The names of the receivers that are no heartbeats."""
         tables = _tables(self.document.get("notify"))
         return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
+
+    @property
+    def revoked(self) -> frozenset[str]:
+        """The names whose certificates the servers' files refuse. A line that is too long for a name is left out."""
+        names = names_in(self.files.get(REVOKED_FILE, b"").decode())
+        return frozenset(name for name in names if len(name) <= NAME_MAX)
 
     def login_for(self, image: str) -> str:
         """The folder's login for an image's registry as the value of X-Registry-Auth, or ""."""

@@ -14,12 +14,11 @@ from skep.cli.certificate_places import ca_installation, installation_of, note, 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, NoServerError, ServerRefusalError, StaleAnswerError
 from skep.cli.find_server import find_client
+from skep.cli.install.servers import REVOCATIONS
 from skep.cli.output import Table, emit, moment, plain, show
 from skep.installation.certificates import CERTS, record_revocation, revoked_names, revoked_path
 from skep.installation.folder import Folder, display_path
 from skep.model.errors import SkepError
-
-REVOCATIONS = "/v1/revocations"
 
 
 def revoke(client: Client, name: str, undo: bool, folder: str | None, form: str) -> None:

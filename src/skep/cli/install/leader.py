@@ -12,7 +12,7 @@ from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
 from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
-from skep.cli.install.servers import announce_install, expect_servers, is_recorded
+from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
 from skep.cli.output import plain
@@ -190,6 +190,7 @@ class ApiLeader:
         failures: list[str] = []
         self.handover.pause_if_new(client)
         self.handover.hold(client, expect)
+        unstored = store_revocations(client, self.settings.revoked)
         announce_or_warn(client, self.settings.name, builds_of(self.stacks))
         if self.handover.has_stacks:
             unopened = deliver_repositories(client, self.settings, may_create=not self.rebuilder)
@@ -204,7 +205,7 @@ class ApiLeader:
             self.handover.finish(client, expect, self.stacks, is_delivered=not failures)
         except CommandError as error:
             failures.append(str(error))
-        failures += self.machines.unready(client, skipped)
+        failures += [*unstored, *self.machines.unready(client, skipped)]
         if failures:
             raise CommandError("\n".join(failures))
 

@@ -1,6 +1,6 @@
-"""Tells the leader that servers are about to change, and which ones to expect afterwards."""
+"""Tells the leader that servers are about to change, which ones to expect afterwards, and whom they must refuse."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 
 from skep.cli.client import Client
@@ -9,6 +9,7 @@ from skep.cli.output import say
 from skep.cli.polling import poll
 
 SERVERS_PATH = "/v1/installation/servers"
+REVOCATIONS = "/v1/revocations"
 
 RESUME_SOURCE = "To follow the branch, check `skep source plan`, and run `skep source resume`."
 
@@ -30,6 +31,25 @@ def expect_servers(client: Client, build: str, digests: Mapping[str, str], setup
     """
     body = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
     next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
+
+
+def store_revocations(client: Client, names: Collection[str]) -> list[str]:
+    """Copy the folder's revoked names into the store, and return the failure, if any.
+
+    They then also hold on a server that this install has skipped, and after an install from a copy without the list.
+    """
+
+    def store() -> None:
+        stored = {one["name"] for one in client.get(REVOCATIONS) if one["whenSeconds"]}
+        for name in sorted(set(names) - stored):
+            client.post(REVOCATIONS, {"name": name})
+
+    try:
+        if names:
+            next(poll(client, store, say))
+    except CommandError as error:
+        return [f"The store lacks revoked names, so a server without the list would accept them again: {error}"]
+    return []
 
 
 def is_recorded(client: Client, build: str) -> bool:
