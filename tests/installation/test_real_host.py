@@ -105,10 +105,10 @@ async def test_a_lock_outlasts_a_question_but_not_a_sleeping_laptop(bed: RealBed
 async def test_a_lock_waits_for_the_script_of_a_killed_install(bed: RealBed) -> None:
     bed.machine.run(
         "mkdir -p /run/skep-install; exec 8>/run/skep-install/step; flock 8; "
-        "cd /run; { until grep -sq bob skep-install/holder; do sleep 0.1; done; sleep 2; touch ended; } >log 2>&1 &"
+        "cd /run/skep-install; { until grep -sq bob holder; do sleep 0.1; done; sleep 2; touch ended; } >log 2>&1 &"
     )
     async with bed.host.lock("bob"):
-        bed.machine.run("test -e /run/ended")
+        bed.machine.run("test -e /run/skep-install/ended")
 
 
 async def test_a_login_takes_an_alias_a_jump_host_and_a_passphrase(bed: RealBed) -> None:
