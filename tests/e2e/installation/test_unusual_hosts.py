@@ -17,13 +17,14 @@ services:
     deploy: {endpoint_mode: dnsrr, mode: global}
 """
 NOISE = "sed -i '1i echo Welcome; printf Hello; printf Mail >&2' /home/admin/.bashrc"
+HOLD_PORT_80 = "perl -MIO::Socket::INET -e 'sleep for IO::Socket::INET->new(LocalPort => 80, Listen => 1)'"
 
 
 def test_obstacles_are_named_and_a_login_may_print(laptop: Laptop) -> None:
     manager, worker = hosts = laptop.boot(2, WITH_SYSTEMD)
     for host in hosts:
         host.run(NOISE)
-    manager.run("systemd-run --unit=old busybox httpd -f -p 80")
+    manager.run(f"systemd-run --unit=old {HOLD_PORT_80}")
     worker.run("""mkdir -p /etc/docker; echo '{"live-restore": true}' >/etc/docker/daemon.json""")
     worker.run("systemctl restart docker; rm /etc/docker/daemon.json")
     worker.docker("run", "--detach", "--name=old", "--publish=80:80", "skep/web:1")
@@ -32,7 +33,7 @@ def test_obstacles_are_named_and_a_login_may_print(laptop: Laptop) -> None:
 
     refusal = laptop.install(exits=1)
     assert f"{worker.address}: Docker refuses to join a Swarm with live-restore" in refusal
-    assert f"{manager.address}: the service shop_web needs port 80/tcp, which the program busybox has" in refusal
+    assert f"{manager.address}: the service shop_web needs port 80/tcp, which the program perl has" in refusal
     assert f"{worker.address}: the service shop_web needs port 80/tcp, which the container old has" in refusal
     assert [host.call("test -e /opt/skep").returncode for host in hosts] == [1, 1]
 
