@@ -21,6 +21,8 @@ pytestmark = pytest.mark.docker
 
 MTU = "com.docker.network.driver.mtu"
 BLOCK = ("INPUT", "-p", "udp", "--dport", "4789", "-j", "DROP")
+OF_SITES = {Check.PORTS, Check.PROXIES, Check.DOMAINS, Check.IPV6}
+"""These checks report only on stacks' ports, proxies and domains, which the quickstart lacks."""
 
 Findings = dict[tuple[str, str, str], dict[str, str]]
 
@@ -31,7 +33,7 @@ def troubles(world: World) -> Findings:
     assert done.stdout, done.stderr + world.skep.last_words()
     view = json.loads(done.stdout)
     found = {(one["check"], one["node"] or one["network"], one["result"]): one for one in view["findings"]}
-    assert {check for check, _, _ in found} == set(Check)
+    assert {check for check, _, _ in found} == set(Check) - OF_SITES
     has_failed = any(result in ("failed", "unknown") for _, _, result in found)
     assert (done.returncode, view["passed"]) == (int(has_failed), not has_failed)
     usual = {("ipvs", "ok")} if Path("/proc/net/ip_vs").exists() else {("ipvs", "warning")}
