@@ -198,13 +198,16 @@ def test_an_adoption_waits_for_its_names_or_ends(
     assert not server.sent
 
 
+HELD = "wrong password. If the secret key or word is wrong.*--replace.*\nNot deployed.*cannot see.*: admin, shop. "
+
+
 @pytest.mark.parametrize(
     ("closed", "deploys", "told"),
     [
         ([""], ["admin backups blog shop wiki"], ""),
         (["local", ""], ["admin backups blog shop", "wiki"], ""),
-        (["offsite", "offsite"], ["backups blog wiki"], "wrong password\nNot deployed.*: admin, shop. "),
-        (["local offsite", "offsite"], ["backups blog", "wiki"], "wrong password\nNot deployed.*: admin, shop. "),
+        (["offsite", "offsite"], ["backups blog wiki"], HELD),
+        (["local offsite", "offsite"], ["backups blog", "wiki"], HELD),
     ],
 )
 def test_a_stack_waits_until_its_repository_has_opened(
@@ -235,10 +238,11 @@ def test_a_stack_waits_until_its_repository_has_opened(
         lambda *_, skipped, **__: seen.append(" ".join(sorted(files.keys() - skipped))),
     )
     repositories = {
-        "offsite": Repository("offsite", "/a"),
+        "offsite": Repository("offsite", "/a", secrets={"A": "word", "B": "key"}),
         "local": Repository("local", "/b", network="backups_default"),
     }
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
+    settings = replace(settings, repository_secrets={"word": b"a", "key": b"b"})
     with pytest.raises(CommandError, match=told) if told else nullcontext():
         ApiLeader(machines, settings, stacks, "build", False, _clients={frozenset(): server}).deliver(
             [], [], {}, lambda: None

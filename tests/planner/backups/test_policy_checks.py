@@ -5,9 +5,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import BackupPolicy, Keep
+from skep.model.restic import Repository
 from skep.model.spec import Mount, Restart, WorkloadSpec
 from skep.model.volumes import Pin, VolumeSite, VolumeState
-from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
+from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 
 POLICY = BackupPolicy("offsite", "0 3 * * *")
 DATA = Mount("volume", "/data", "data", backup=POLICY)
@@ -75,3 +76,25 @@ def test_a_plan_is_silent_unless_the_policy_or_the_outage_changes() -> None:
     assert notes([DB], [replace(DB, image="db:2")]) == []
     assert "stops db, second while" in notes([DB], [DB, replace(mounting(backup=None), name="second")])[0]
     assert notes([DB], [mounting(backup=None)])[0].startswith("volume data is no longer backed up")
+
+
+@pytest.mark.parametrize(
+    ("is_installed", "secrets", "networks", "note"),
+    [
+        (True, ["key"], ["far"], ""),
+        (True, [], ["far"], "backups begin only after `skep install` has opened repository offsite with its secrets"),
+        (True, [], [], "backups cannot work yet: repository offsite needs network far, which cluster c does not have"),
+        (
+            False,
+            [],
+            ["far"],
+            "backups cannot work yet: repository offsite needs secret key, which cluster c does not have. "
+            "Run `docker secret create key FILE` on a manager",
+        ),
+    ],
+)
+def test_a_plan_expects_the_secrets_that_an_install_delivers(
+    is_installed: bool, secrets: list[str], networks: list[str], note: str
+) -> None:
+    repository = Repository("offsite", "/a", secrets={"A": "key"}, network="far", is_installed=is_installed)
+    assert access_note(repository, "c", secrets, networks) == note

@@ -87,6 +87,21 @@ def test_a_job_is_given_up_if_it_cannot_store_its_lock(locks: str, error: str, c
     assert (outcome.cause if isinstance(outcome, JobFailure) else None) is cause
 
 
+@pytest.mark.parametrize(
+    ("error", "is_new", "is_given_up"),
+    [
+        ("The request signature we calculated does not match the signature you provided.", True, True),
+        ("The AWS Access Key Id you provided does not exist in our records.", True, True),
+        ("The request signature we calculated does not match the signature you provided.", False, False),
+        ("connection refused", True, False),
+    ],
+)
+def test_only_a_refused_new_key_gets_no_second_attempt(error: str, is_new: bool, is_given_up: bool) -> None:
+    order = Order("job", "prod", "A", "offsite", Prune(), candidate=Repository("offsite", "/a") if is_new else None)
+    log = [LogLine(0, True, f"Stat(<config/>) returned error, retrying after 1s: Stat: {error}")]
+    assert isinstance(progress(order, None, "a", log).outcome, JobFailure) is is_given_up
+
+
 GONE = "/volumes/data/a: no such file or directory"
 
 

@@ -238,8 +238,9 @@ class ApiLeader:
         failures += dict.fromkeys(unopened.values())
         if held:
             failures.append(
-                "Not deployed, because a new volume could start empty although it has backups: "
-                f"{', '.join(sorted(held))}. To deploy a stack anyway, use `skep stack deploy`."
+                "Not deployed, because skep cannot see whether the repository has backups for a new volume: "
+                f"{', '.join(sorted(held))}. Running services stay as they are. To deploy a stack anyway, use "
+                "`skep stack deploy`."
             )
         return failures
 

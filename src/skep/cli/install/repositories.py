@@ -12,6 +12,7 @@ from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
 from skep.model.installed import RepositoryChange
+from skep.model.restic import Repository
 
 PATH = "/v1/installation/repositories"
 
@@ -66,12 +67,22 @@ def deliver_repositories(client: Client, settings: FolderSettings, *, may_create
         subject = f"repository {result['name']}"
         errors = [plain(text) for text in result["errors"]]
         if result["change"] == RepositoryChange.FAILED:
-            failures[result["name"]] = f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}"
+            failure = f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}"
+            failures[result["name"]] = _with_secret_advice(failure, settings.repositories[result["name"]])
             continue
         say(f"{subject}: {_DONE[result['change']]}")
         for text in errors:
             say(f"{subject}: warning: {text}")
     return failures
+
+
+def _with_secret_advice(failure: str, repository: Repository) -> str:
+    """Add the names of the repository's secrets to its failure, and the command that corrects one."""
+    names = " or ".join(sorted({*repository.secrets.values()}))
+    if not names:
+        return failure
+    advice = f"If the secret {names} is wrong, run `skep secret set NAME --replace`, and install again."
+    return f"{failure.removesuffix('.')}. {advice}"
 
 
 def _body(settings: FolderSettings) -> dict[str, object]:

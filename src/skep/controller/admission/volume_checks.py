@@ -28,7 +28,7 @@ from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, VolumeSwap, backup_policies, kept_volumes
 from skep.planner.backups.database_files import upgrade_notes
-from skep.planner.backups.policy_checks import ClusterFacts, access_fault, policy_faults, policy_notes
+from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.policy_checks import (
     displaced_notes,
@@ -278,11 +278,11 @@ class VolumeChecks:
         """Warn of each repository in the request's policies that the Swarm's jobs cannot use yet."""
         policies = backup_policies(request.workloads) | request.contents.policies
         names = {policy.to for policy in policies.values()} if cluster.swarm else set()
-        faults = []
+        notes = []
         for repository in (self.repositories[name] for name in sorted(names.intersection(self.repositories))):
             access = await access_of(await self.clusters.manager(cluster.name), repository)
-            faults.append(access_fault(repository, cluster.name, *access))
-        return tuple(f"backups cannot work yet: {fault}" for fault in faults if fault)
+            notes.append(access_note(repository, cluster.name, *access))
+        return tuple(filter(None, notes))
 
     async def _place_notes(self, cluster: _Cluster, added: Mapping[str, WorkloadSpec]) -> list[str]:
         """Say where each volume exists that a workload newly mounts. The new volumes share a note."""

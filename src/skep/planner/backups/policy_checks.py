@@ -78,10 +78,20 @@ def access_fault(repository: Repository, cluster: str, secrets: Collection[str],
     if not missing_secrets:
         advice = ""
     elif repository.is_installed:
-        advice = ". Run `skep install`"
+        advice = ". Run `skep install`, which delivers secrets only if they open the repository"
     else:
         advice = f". Run `docker secret create {missing_secrets[0]} FILE` on a manager"
     return f"repository {repository.name} needs {' and '.join(missing)}, which cluster {cluster} does not have{advice}"
+
+
+def access_note(repository: Repository, cluster: str, secrets: Collection[str], networks: Collection[str]) -> str:
+    """A plan's note about `access_fault`, or "". It holds also in the plan of the install that brings the secrets."""
+    due_secrets = repository.secrets.values() if repository.is_installed else ()
+    if fault := access_fault(repository, cluster, {*secrets, *due_secrets}, networks):
+        return f"backups cannot work yet: {fault}"
+    if access_fault(repository, cluster, secrets, networks):
+        return f"backups begin only after `skep install` has opened repository {repository.name} with its secrets"
+    return ""
 
 
 _ONE_POLICY = "make them equal, or leave one out"

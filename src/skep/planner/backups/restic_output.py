@@ -69,6 +69,8 @@ _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: 
 The error for a symlink that could not be read does not match, because the snapshot may have that link without a target.
 """
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
+_REFUSED_KEY = re.compile(r"request signature we calculated does not match|Access Key Id you provided does not exist")
+"""S3's errors for a wrong secret key, and for a wrong key ID. restic retries both."""
 _FAILED_LOCK = re.compile(r"Save\(<(lock|key)/\w*>\) returned error")
 """The error of a job's first write. That is a lock, or the key of a new repository."""
 _PACKS_DELETED = re.compile(r"removing [1-9]\d* old packs|deleting unreferenced packs")
@@ -152,14 +154,17 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     total = number_at(status, "total_bytes") + number_at(status, "bytes_skipped")  # restic leaves unchanged files out
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
-    cause = None if done or total else _why_hopeless(retries)
+    cause = None if done or total else _why_hopeless(order, retries)
     outcome = _with_address_advice(_failure(cause, order, node, detail), repository) if cause else None
     return JobState(outcome, may_run=True, has_started=True, done_bytes=done, total_bytes=total, detail=detail)
 
 
-def _why_hopeless(retries: Sequence[str]) -> Cause | None:
+def _why_hopeless(order: Order, retries: Sequence[str]) -> Cause | None:
     """Why a job that restic keeps retrying should be given up, or None. `retries` are its lines about that."""
-    if sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX:
+    openings = [text for text in retries if _FAILED_OPENING.match(text)]
+    # A user waits for the test of new secrets. A key that has worked before gets all attempts.
+    is_new_key_refused = order.candidate is not None and any(map(_REFUSED_KEY.search, openings))
+    if is_new_key_refused or len(openings) >= OPENINGS_MAX:
         return Cause.UNREACHABLE
     # A long job renews its lock under new names, so only the failures of a single lock count.
     lock = _FAILED_LOCK.match(retries[-1]) if retries else None
