@@ -280,6 +280,15 @@ STOPS = {
     "a backup awaits no service that was down": (at("backup", "wait"), seen(STOPPED), {"services": ()}),
     "a move awaits it": (at("move", "wait"), seen(STOPPED), HALTED),
     "a container still runs": (at("backup", "stop"), seen(UP), Wait("waiting for db to stop", 600)),
+    "a slow stop gets advice": (
+        at("backup", "stop", since_s=NOW_S - 10),
+        seen(UP),
+        Wait(
+            "waiting for db to stop. Docker kills a program that ignores SIGTERM, which can leave files half written. "
+            "Handle SIGTERM in it, or set `init: true` to end it sooner",
+            600,
+        ),
+    ),
     "a workload has not noticed": (
         at("backup", "stop"),
         seen(VolumeUser("db", is_unsettled=True)),

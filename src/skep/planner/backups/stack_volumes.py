@@ -320,7 +320,8 @@ def stop_notes(items: Sequence[TransferItem], stop_s: float, services: int, last
         return
     most_bytes = max(_size(item for item in stopped if item.home_id == other.home_id) for other in stopped)
     estimate_s = last_s or services * RESTART_S + most_bytes / READ_BYTES_PER_S
-    basis = "as the last one did" if last_s else f"judging by {size_text(_size(stopped))} of data"
+    guess = f"judging by {size_text(_size(stopped))} of data. A service that stops or starts slowly adds its own time"
+    basis = "as the last one did" if last_s else guess
     yield f"the stop takes about {duration_text(max(1, round(estimate_s)))}, {basis}"
     if estimate_s >= stop_s:
         yield (

@@ -72,6 +72,17 @@ RETRY_S = 10.0
 UP_S = 3.0
 """The services must run this long on a new copy."""
 
+SLOW_STOP_S = 10.0
+"""A stop that lasts this long gets advice. It is Docker's default grace period.
+
+Exit codes cannot show a kill: Swarm deletes the tasks of a service without replicas as soon as they end.
+"""
+
+_SLOW_STOP_ADVICE = (
+    ". Docker kills a program that ignores SIGTERM, which can leave files half written. "
+    "Handle SIGTERM in it, or set `init: true` to end it sooner"
+)
+
 _STEP_NAMES = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
     TransferKind.MOVE: (
@@ -385,7 +396,9 @@ def _stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     if queued != stored.queued:
         return replace(stored, queued=queued)
     if stopping := names_of(user for user in observed.users if user.may_run and user.name not in queued):
-        return Wait(f"waiting for {stopping} to stop", stored.stop_s)
+        is_slow = facts.now_s - stored.since_s >= SLOW_STOP_S
+        advice = _SLOW_STOP_ADVICE if is_slow else ""
+        return Wait(f"waiting for {stopping} to stop{advice}", stored.stop_s)
     if observed.targets_lack_volumes:  # there is nothing to measure, so the outage is spared these jobs
         stored = replace(stored, steps=tuple(step for step in stored.steps if step is not TransferStep.MEASURE))
     # From here on, any other task shows that a service was started during the copy.
