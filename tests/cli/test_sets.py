@@ -128,6 +128,12 @@ def test_backups_lists_sets_and_proofs(shell: Shell, front: FrontDouble, server:
     check_golden("stack-backups", shell.skep("stack", "backups", "shop").out)
     assert complete_names("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
 
+    front.sets.known = replace(known, last_proof=None, transfers=(BACKED_UP,))
+    advice = "Last proven: never. To test the newest set, run: skep stack drill shop --wait\n"
+    assert advice in shell.skep("stack", "backups", "shop").out
+    front.sets.known = replace(known, last_proof=None, sets=())
+    assert "Last proven: never\n" in shell.skep("stack", "backups", "shop").out
+
     front.sets.known = replace(known, errors=("cannot read it",))
     result = shell.skep("stack", "backups", "shop", "-o", "json")
     assert (result.code, result.err, len(json.loads(result.out)["sets"])) == (1, "skep: cannot read it\n", 2)

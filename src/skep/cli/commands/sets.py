@@ -162,7 +162,7 @@ def _backups_lines(found: View) -> Iterator[str]:
         yield f"Last {proof_verb(proof)}: {moment(proof['endedSeconds'])}, {proof_text(proof)}"
         yield from _contents_lines(proof)
     else:
-        yield "Last proven: never"
+        yield f"Last proven: never{_drill_advice(found)}"
     if found["sets"]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"])))
     elif not found["errors"]:
@@ -170,6 +170,14 @@ def _backups_lines(found: View) -> Iterator[str]:
     yield from (plain(f"Note: {note}") for note in found["notes"])
     if found["transfers"]:
         yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
+
+
+def _drill_advice(found: View) -> str:
+    """The sentence that names the command for a drill, or "" if none could begin now."""
+    is_busy = any(transfer["state"] == "running" for transfer in found["transfers"])
+    if is_busy or not (found["sets"] and found["policy"]):
+        return ""
+    return plain(f". To test the newest set, run: skep stack drill {found['stack']} --wait")
 
 
 def _contents_lines(transfer: View) -> Iterator[str]:
