@@ -31,6 +31,8 @@ def test_a_receiver_is_tested_and_its_token_appears_nowhere() -> None:
             assert server.run("notify", "test", "ops") == (0, "Receiver ops accepted the test: HTTP 200\nthanks\n")
             answer = json.loads(server.run("notify", "test", "alive", "-o", "json")[1])
             assert answer == {"accepted": True, "status": "HTTP 200", "detail": "thanks"}
+            hook.reply = b"{}"
+            assert server.run("notify", "test", "alive") == (0, "Receiver alive accepted the test: HTTP 200\n")
             unknown = "skep: the server was started without [notify.mail]; receivers: ops, alive\n"
             assert server.run("notify", "test", "mail") == (1, unknown)
             server.process.terminate()

@@ -75,4 +75,4 @@ def test_the_leader_is_killed_between_a_problem_and_its_delivery(world: World, t
         eventually(lambda: [one["title"] for one in hook.accepted()], wanted)
         leader.start()
         assert leader_of(servers) is follower
-        assert leader.run("notify", "test", "hook") == "Receiver hook accepted the test: HTTP 200\n{}\n"
+        assert leader.run("notify", "test", "hook") == "Receiver hook accepted the test: HTTP 200\n"

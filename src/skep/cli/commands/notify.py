@@ -22,7 +22,7 @@ def test(client: Client, name: str, form: str) -> None:
         raise CommandError(f"{name!r} is not a receiver's name. List the receivers with `skep config check`")
     answer = client.post(f"/v1/receivers/{quoted(name)}/test", None, SEND_S)
     status = plain(answer["status"])
-    detail = [plain(answer["detail"])] if answer["detail"] else []
+    detail = [] if answer["detail"] in ("", "{}") else [plain(answer["detail"])]
     if answer["accepted"]:
         emit(answer, form, lambda: [f"Receiver {name} accepted the test: {status}", *detail])
         return
