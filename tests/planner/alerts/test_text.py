@@ -110,6 +110,13 @@ def test_a_url_gets_no_capital_letter() -> None:
     assert text_of(message(replace(NODE_DOWN, cause="https://shop.test does not answer"))).startswith("https://")
 
 
+def test_deploys_are_in_order_and_before_the_domains() -> None:
+    reasons = {4: "DeployFailed", 5: "Deployed", 6: "DeployFailed"}
+    events = tuple(Notice(NOON_S + n, "stack/shop", reason, f"generation {n}") for n, reason in reasons.items())
+    text = text_of(with_domains(replace(message(), events=events), shop=UrlState.FAILING))
+    assert re.findall(r"Generation \d|No answer", text) == ["Generation 4", "Generation 5", "Generation 6", "No answer"]
+
+
 def test_failed_results_come_first() -> None:
     assert shown(replace(message(), events=(DEPLOYED, FAILED), dropped=7)).split("\n\n") == [
         "Run failed: workload shop_report\nRun failed: workload shop_report\nExit code 3\nAt: 15 Jan 11:59 UTC",

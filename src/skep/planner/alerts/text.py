@@ -128,21 +128,29 @@ def _is_mended(event: Notice, events: Sequence[Notice]) -> bool:
 
 
 def text_of(message: Message) -> str:
-    """The body of a message: paragraphs, the most urgent first. Those that do not fit are counted."""
+    """The body of a message: paragraphs, the most urgent first. Those that do not fit are counted.
+
+    The domains come before problems, which put them at risk, but after the results of deploys and runs.
+    """
     shown: list[str] = []
     domains = ["\n".join(map(inert, _domain_lines(message)))] if message.domains else []
-    paragraphs = ["\n".join(map(inert, lines)) for lines in _paragraphs(message)]
+    problems = ["\n".join(map(inert, lines)) for lines in _paragraphs(message)]
+    events = _worst_first(message.events)
+    paragraphs = [*problems, *(_event_paragraph(event, message) for event in events)]
     for paragraph in paragraphs:
         if shown and len("\n\n".join([*domains, *shown, paragraph]).encode()) > BODY_BYTES_MAX:
             break
         shown.append(paragraph)
+    fitting = events[: len(shown[len(problems) :])]
+    shown[len(problems) :] = (_event_paragraph(event, message) for event in _in_order(fitting))
     if left := len(paragraphs) - len(shown) + message.more:
         shown.append(f"And {left} more: skep {'events' if message.events else 'status'}")
     elif _is_crowded(message) and not _leading(message)[0].ended_s:
         shown.append("Command: skep status")
     if message.dropped:
         shown.append(f"Older results dropped from a full outbox: {message.dropped}. See skep events")
-    return "\n\n".join([*domains, *shown, inert(f"{message.controller}, message {message.id}")])
+    body = [*domains, *shown] if message.problems else [*shown, *domains]
+    return "\n\n".join([*body, inert(f"{message.controller}, message {message.id}")])
 
 
 def _domain_lines(message: Message) -> Iterator[str]:
@@ -165,7 +173,7 @@ def _is_crowded(message: Message) -> bool:
 
 
 def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
-    """The lines of a paragraph for each problem or event.
+    """The lines of a paragraph for each problem.
 
     If the title names a single one, its paragraph does not repeat the name. Each advice is given once.
     """
@@ -187,11 +195,20 @@ def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
             shown = replace(alert, advice="") if alert.advice in advised else alert
             advised.add(alert.advice)
             yield [*head, *_causes(alert, alike), *_details(shown, message.at_s)]
-    for event in _worst_first(message.events):
-        head = [_headline([event])] if len(message.events) > 1 else []
-        yield [*head, _sentence(event.message), f"At: {_time(event.at_s)}"]
     if not message.problems and not message.events:
         yield ["Alerts will arrive here."]
+
+
+def _event_paragraph(event: Notice, message: Message) -> str:
+    """The paragraph of an event. The title names the message's only event."""
+    head = [_headline([event])] if len(message.events) > 1 else []
+    return "\n".join(map(inert, [*head, _sentence(event.message), f"At: {_time(event.at_s)}"]))
+
+
+def _in_order(events: Sequence[Notice]) -> list[Notice]:
+    """The events of each object together, the oldest first. The objects keep their order."""
+    keys = [event.key for event in events]
+    return sorted(events, key=lambda event: (keys.index(event.key), event.at_s))
 
 
 def _grouped(alerts: Sequence[Alert]) -> list[list[Alert]]:
