@@ -51,6 +51,14 @@ def test_every_reason_has_a_rule() -> None:
     assert reasons - RULES.keys() - SIDE_RULES.keys() == {"MinimumReplicasUnavailable", "BackingOff"}
 
 
+@pytest.mark.parametrize(
+    ("stack", "advice"), [("", "Apply a corrected spec"), ("shop", "Correct the stack and deploy")]
+)
+def test_a_failed_release_is_advised_in_its_users_words(stack: str, advice: str) -> None:
+    [problem] = object_problems(ObjectFacts(view("RevisionFailed", stack=stack)))
+    assert problem.advice.startswith(advice)
+
+
 def test_no_unready_object_is_without_a_problem() -> None:
     reasons = [*RULES, *SIDE_RULES, "Complete", "SomethingNew"]
     for reason, paused, removed, ready in product(reasons, ("", "by ann"), (False, True), (2, 3)):

@@ -126,8 +126,8 @@ _UNDO = Remedy("{undo}", "{owner_kind}", "{owner}")
 _LOGS = "skep workload logs {name}"
 _CLUSTERS = "skep cluster ls"
 _WHEN_IT_RESPONDS = "skep continues when it gets a response"
-_FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
-_FIX_RELEASE = "Apply a corrected spec, or {undo_words}."
+_FIX_AND_RETRY = "Fix the cause, then retry or {renew}."
+_FIX_RELEASE = "{correct}, or {undo_words}."
 
 _FAILED_ACTIONS = {
     f"Failed{action}": Rule(
@@ -231,7 +231,7 @@ RULES = {
 _CRASHING_RELEASE = Rule(
     AT_ONCE,
     "containers keep exiting since the release of generation {release}",
-    f"Read their output with `{_LOGS}`. Apply a corrected spec, or roll back.",
+    f"Read their output with `{_LOGS}`. {{correct}}, or roll back.",
     replace(_UNDO, action="rollback"),
 )
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
@@ -283,9 +283,7 @@ SIDE_RULES = {
         NEVER, "stopped {stopped}", "Start it when you are ready.", Remedy("start", "{kind}", "{name}"), ""
     ),
     "Halted": Rule(NEVER, "{halted}", "It starts again by itself once its volume is ready.", "skep volume ls", ""),
-    "RollFailed": Rule(
-        AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
-    ),
+    "RollFailed": Rule(AT_ONCE, "skep rolled back a failed release", "{correct}.", "skep {kind} history {name}", ""),
     "DataNotRolledBack": Rule(
         AT_ONCE,
         "was rolled back, but its data was not",
@@ -537,6 +535,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
     short = listing([one.name for one in facts.shortfalls])
     count = f"{view.desired} {member}{'' if view.desired == 1 else 's'}"
     rollout = "restarting" if facts.restarting else f"rolling out generation {view.generation}"
+    has_stack_file = bool(view.stack) or view.kind == Kind.STACK
     return {
         "kind": view.kind,
         "name": view.name,
@@ -552,6 +551,8 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "member": member,
         "short": short or f"a {member}",
         "repair": f"bringing back {short}" if short else f"{member}s are being moved, updated or removed",
+        "correct": "Correct the stack and deploy it again" if has_stack_file else "Apply a corrected spec",
+        "renew": "deploy the stack again" if has_stack_file else "apply a new spec",
         "undo": "rollback" if facts.can_roll_back else "retry",
         "undo_words": "roll back" if facts.can_roll_back else "retry",
     }
