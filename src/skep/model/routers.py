@@ -57,12 +57,16 @@ def has_health_check(body: JsonObject) -> bool:
     return bool(test) and test[0] != "NONE"
 
 
+WRITABLE_VOLUME = "a writable volume"
+"""The obstacle that also keeps skep from rolling a failed release back unasked."""
+
+
 def start_first_obstacle(body: JsonObject) -> str:
     """The part of a service spec that forbids a new container beside the old one, such as a volume, or ""."""
     task = value_at(body, "TaskTemplate")
     mounts = list_at(task, "ContainerSpec", "Mounts")
     if any(value_at(mount, "Type") != "tmpfs" and not value_at(mount, "ReadOnly") for mount in mounts):
-        return "a writable volume"
+        return WRITABLE_VOLUME
     ports = list_at(body, "EndpointSpec", "Ports")
     if any(str(value_at(port, "PublishMode")).lower() == "host" and value_at(port, "PublishedPort") for port in ports):
         return "a port in host mode"

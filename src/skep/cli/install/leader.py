@@ -14,7 +14,7 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.source import Handover
-from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
+from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks, with_rollback
 from skep.cli.output import plain
 from skep.cli.polling import reject_stale
 from skep.cli.server_list import ServerList
@@ -123,7 +123,7 @@ class ApiLeader:
             are_new = is_new or bool(self._rebuild_plan)
             stacks = plan_stacks(
                 asked,
-                self.stacks,
+                with_rollback(self.stacks) if self.rollback_on_failure else self.stacks,
                 adopt=self.adopt,
                 no_backup=self.no_backup,
                 pull=self._pull(),

@@ -418,6 +418,11 @@ def _warnings(stack: FolderStack) -> list[str]:
 # --- The deploys
 
 
+def with_rollback(stacks: Sequence[FolderStack]) -> list[FolderStack]:
+    """The stacks as `--rollback-on-failure` sends them."""
+    return [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
+
+
 def deliver_stacks(
     client: Client,
     stacks: Sequence[FolderStack],
@@ -439,7 +444,7 @@ def deliver_stacks(
     Without `rollback_on_failure`, the server rolls a failed deploy back only if that can harm no data.
     """
     if rollback_on_failure:
-        stacks = [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
+        stacks = with_rollback(stacks)
     deploys = _Deploys(client, timeout_s, _options(adopt, no_backup, pull), told)
     found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped, pull))
     first = set() if is_rebuild else awaited_first(found.specs)

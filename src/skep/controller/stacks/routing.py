@@ -34,7 +34,8 @@ def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list
     own = services_of(survey.spec)
     others = _other_services(survey)
     started = {plan.name for plan in plans if plan.restarts or plan.change == "created"}
-    gaps = (domains.gap_note(service) for service in services if service.body["Name"] in started)
+    rolls_back = survey.spec.rollback_on_failure
+    gaps = (domains.gap_note(service, rolls_back=rolls_back) for service in services if service.body["Name"] in started)
     return [*clash_warnings(own, others), *domains.domain_warnings(services, [*own, *others]), *filter(None, gaps)]
 
 

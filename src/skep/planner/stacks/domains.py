@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from skep.model.domains import PROXY_NETWORK
 from skep.model.errors import Fault
-from skep.model.json import list_at, object_at, value_at
-from skep.model.routers import has_health_check, implied_labels, router_labels, start_first_obstacle
+from skep.model.json import list_at, number_at, object_at, value_at
+from skep.model.routers import WRITABLE_VOLUME, has_health_check, implied_labels, router_labels, start_first_obstacle
 from skep.model.stack import ServiceOptions, StackService
 from skep.model.views import FieldView
 from skep.planner.explain.object_problems import listing
@@ -129,17 +129,30 @@ def _bypassing_ports(service: StackService) -> list[str]:
     return found
 
 
-def gap_note(service: StackService) -> str:
-    """Say why releases of a service interrupt its domains. Empty if they do not, or if its file asks for that."""
+def gap_note(service: StackService, *, rolls_back: bool) -> str:
+    """Say why releases of a service interrupt its domains. Empty if they do not, or if its file asks for that.
+
+    rolls_back: the request asks for the rollback of a failed deploy, even with data.
+    """
     order = value_at(service.body, "UpdateConfig", "Order")
     is_checked = has_health_check(service.body)
     if not service.options.domains or order == "stop-first" or (order == "start-first" and is_checked):
         return ""
     gap = f"releases of {service.body['Name']} can lose requests to {listing(list(service.options.domains))}"
     if not order and (obstacle := start_first_obstacle(service.body)):
-        return f"{gap}: with {obstacle}, each old container stops before the new one starts"
+        risk = _failure_risk(service) if obstacle == WRITABLE_VOLUME and not rolls_back else ""
+        return f"{gap}: with {obstacle}, each old container stops before the new one starts{risk}"
     remedy = "With one, each old container serves until the new one is ready"
     return f"{gap}, because its file has no `healthcheck`. {remedy}"
+
+
+def _failure_risk(service: StackService) -> str:
+    """The sentence that ends the note about a service with data. Empty if its file has Swarm roll it back."""
+    if value_at(service.body, "UpdateConfig", "FailureAction") == "rollback":
+        return ""
+    is_global = "Global" in object_at(service.body, "Mode")
+    has_others = is_global or number_at(service.body, "Mode", "Replicated", "Replicas") > 1
+    return ". A failed release is not rolled back" + ("" if has_others else ", and the service stays down")
 
 
 # --- Fields
