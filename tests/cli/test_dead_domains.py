@@ -1,10 +1,12 @@
 """The dead domains that replace the length of an outage at the end of a restore or move."""
 
+from itertools import count
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from skep.cli import dead_domains
 from skep.cli.dead_domains import dead_domain_lines
 from skep.cli.errors import CommandError
 
@@ -14,12 +16,25 @@ def url(state: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    ("last", "fresh", "is_told"), [("failing", "failing", True), ("failing", "answering", False), ("halted", "", False)]
+    ("restarted", "last", "fresh", "is_told"),
+    [
+        ("blog_db", "failing", ["failing"], True),
+        ("blog_db", "failing", ["answering"], False),
+        ("blog_db", "halted", [], False),
+        ("shop_db", "answering", ["failing"] * 3, True),
+        ("shop_web", "halted", ["failing"] * 3, True),
+        ("shop_web", "halted", ["failing", "answering"], False),
+    ],
 )
-def test_only_a_domain_that_still_fails_is_told(last: str, fresh: str, is_told: bool) -> None:
-    answers = {"/v1/status": {"workloads": [{"url": url(last)}, {}]}, "/v1/urls?service=shop_web": [url(fresh)]}
-    client: Any = SimpleNamespace(get=answers.__getitem__)
-    assert ("  shop.test  does not answer: silence" in dead_domain_lines(client)) is is_told
+def test_only_a_domain_that_still_fails_is_told(
+    restarted: str, last: str, fresh: list[str], is_told: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workloads = [{"name": name, "stack": name[:4]} for name in ("blog_db", "shop_db")]
+    status = {"workloads": [*workloads, {"name": "shop_web", "stack": "shop", "url": url(last)}]}
+    states = iter(fresh)
+    client: Any = SimpleNamespace(get=lambda route: status if route == "/v1/status" else [url(next(states))])
+    monkeypatch.setattr(dead_domains, "time", SimpleNamespace(monotonic=count(0, 8).__next__, sleep=lambda _: None))
+    assert ("  shop.test  does not answer: silence" in dead_domain_lines(client, [restarted])) is is_told
 
 
 def test_a_failed_check_is_told(capsys: pytest.CaptureFixture[str]) -> None:
@@ -27,5 +42,5 @@ def test_a_failed_check_is_told(capsys: pytest.CaptureFixture[str]) -> None:
         raise CommandError("no server leads")
 
     client: Any = SimpleNamespace(get=get)
-    assert dead_domain_lines(client) == []
+    assert dead_domain_lines(client, ["shop_db"]) == []
     assert "could not check whether the domains answer: no server leads" in capsys.readouterr().err

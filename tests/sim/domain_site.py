@@ -33,7 +33,7 @@ class DomainSite:
         sim.url_probes.sites[self.url] = self._status
         sim.url_probes.is_up = lambda address: bool(self._running("proxy_traefik"))
         sim.url_probes.dns[DOMAIN] = "192.0.2.1"
-        for number, version in enumerate(("1", "2", "deaf", "crash8", "crash11")):
+        for number, version in enumerate(("1", "2", "deaf", "crash8", "crash11", "crash1")):
             digest = f"sha256:{number:064}"
             sim.world.registry[f"shop:{version}"] = digest
             for node in self.swarm.nodes.values():

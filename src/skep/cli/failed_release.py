@@ -8,23 +8,38 @@ from skep.cli.domain_lines import domains
 from skep.cli.errors import CommandError
 from skep.cli.output import plain
 from skep.cli.tables import View, rollback_detail
+from skep.cli.url_wait import with_new_probes
 
 HISTORY_TIMEOUT_S = 2.0
 """The history only adds to a report, so it must not hold that report up."""
 
 
-def aftermath(client: Client, failed: Iterable[View], views: Mapping[str, View]) -> Iterator[str]:
-    """The lines for the stacks among the `failed` objects. `views` has all objects, by key."""
+def aftermath(
+    client: Client, failed: Iterable[View], views: Mapping[str, View], *, names_domains: bool
+) -> Iterator[str]:
+    """The lines for the stacks among the `failed` objects. `views` has all objects, by key.
+
+    Without `names_domains`, the caller reports the state of the domains.
+    """
     for stack in (view for view in failed if view["kind"] == "stack"):
         reasons = {condition["reason"] for condition in stack["conditions"]}
         is_undone = bool(rollback_detail(stack))
         if "DeployHeld" in reasons or not (is_undone or "DeployFailed" in reasons):
             continue
-        workloads = (views.get(f"workload/{member['id']}", {}) for member in stack["members"])
-        for domain in domains(workloads):
-            yield plain(f"{'After the rollback' if is_undone else 'Now'}, {domain.name} {domain.result}.")
+        if names_domains:
+            workloads = (views.get(f"workload/{member['id']}", {}) for member in stack["members"])
+            yield from _domain_lines(client, workloads, "After the rollback" if is_undone else "Now")
         if not is_undone:
             yield from ways_back(client, [stack])
+
+
+def _domain_lines(client: Client, workloads: Iterable[View], when: str) -> list[str]:
+    """A line for each domain, from a new probe. The one in the workload's view may be older than the release."""
+    try:
+        probed = with_new_probes(client, workloads)
+    except CommandError as error:
+        return [plain(f"Could not check whether the domains answer: {error}")]
+    return [plain(f"{when}, {domain.name} {domain.result}.") for domain in domains(probed)]
 
 
 def ways_back(client: Client, stacks: Iterable[View]) -> Iterator[str]:

@@ -156,7 +156,7 @@ class TransferRequests(ABC):
 
     def _success(self, ended: View) -> Iterator[str]:
         yield self.result(ended)
-        if ended["services"] and (dead := dead_domain_lines(self.client)):
+        if ended["services"] and (dead := dead_domain_lines(self.client, ended["services"])):
             yield from dead
         elif ended["services"] and ended["outageSeconds"]:
             outage = duration_text(round(ended["outageSeconds"], 1))

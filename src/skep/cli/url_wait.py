@@ -68,7 +68,12 @@ class UrlWait:
 
 def probed_views(client: Client) -> list[View]:
     """The views of all services with a domain or URL, with the results of new probes."""
-    views = [view for view in objects(client.get("/v1/status")) if view.get("url")]
+    return with_new_probes(client, objects(client.get("/v1/status")))
+
+
+def with_new_probes(client: Client, workloads: Iterable[View]) -> list[View]:
+    """The views of those workloads that have a domain or URL, with the results of new probes."""
+    views = [view for view in workloads if view.get("url")]
     query = urlencode([("service", view["name"]) for view in views])
     found = {url["service"]: url for url in (client.get(f"/v1/urls?{query}") if views else ())}
     return [{**view, "url": found[view["name"]]} for view in views if view["name"] in found]

@@ -296,9 +296,7 @@ def wait_for(
             if all(line.done for line in lines):
                 break
             if any(line.failed for line in lines):
-                failure = _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
-                failed = [views[line.key] for line in lines if line.failed and line.word in ("Failed", "RolledBack")]
-                raise CommandError("\n".join([str(failure), *aftermath(client, failed, views)]))
+                raise _failed_wait(client, wanted, views, lines, names_domains=names_domains)
             if urls.is_late:
                 late_views = [views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending]
                 raise CommandError("\n".join([urls.failure(), *ways_back(client, late_views)]))
@@ -312,6 +310,20 @@ def wait_for(
         print(f"skep: warning: {warning}", file=sys.stderr)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def _failed_wait(
+    client: Client,
+    wanted: Sequence[Goal],
+    views: Mapping[str, View],
+    lines: Sequence[ProgressLine],
+    *,
+    names_domains: bool,
+) -> CommandError:
+    """The error for the lines that have failed, with the containers' output and the state that a release has left."""
+    failure = _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
+    failed = [views[line.key] for line in lines if line.failed and line.word in ("Failed", "RolledBack")]
+    return CommandError("\n".join([str(failure), *aftermath(client, failed, views, names_domains=names_domains)]))
 
 
 def _is_preparing(view: View | None) -> bool:

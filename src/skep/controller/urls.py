@@ -18,11 +18,12 @@ from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
+from skep.controller.status.views import has_ready_replica
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.urls import DomainView, UrlFault, UrlRecord, UrlReply, UrlState, UrlView
 from skep.planner.urls.disruptions import Disruptions, disruptions, may_need, outage_of
 from skep.planner.urls.proxies import Proxy
-from skep.planner.urls.reports import Watched, url_problems, url_view
+from skep.planner.urls.reports import Watched, url_problems, url_view, without_answers
 from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
 from skep.planner.urls.watch import INTERVAL_S, RELEASE_S, RETRY_S, Probe, Watch, after, labels_digest, stopped
 from skep.ports import Clock, UrlProbes
@@ -45,6 +46,7 @@ class _Service:
 
     `watch` is the result of the probes so far. `probed_s` is the monotonic start of the last finished one.
     `dead_ends` has the start and the reply of each target's last request through DNS that only cost time.
+    `is_up`: it has a ready replica. `lost_s` is the monotonic time at which it was last seen to lose its last one.
     """
 
     document: SpecDocument
@@ -52,6 +54,8 @@ class _Service:
     targets: tuple[Target, ...]
     watch: Watch = field(default_factory=Watch)
     probed_s: float = -math.inf
+    is_up: bool = False
+    lost_s: float = -math.inf
     dead_ends: dict[Target, tuple[float, UrlReply]] = field(default_factory=dict)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     view: UrlView = field(init=False)
@@ -63,6 +67,11 @@ class _Service:
         """Keep the watch, and the view that it gives with the present spec."""
         self.watch = watch
         self.view = url_view(self.spec, self.targets, watch)
+
+    @property
+    def shown(self) -> UrlView:
+        """The view for users. An answer from before the loss of the last ready replica proves nothing."""
+        return without_answers(self.view) if self.probed_s < self.lost_s else self.view
 
 
 class Urls:
@@ -102,6 +111,11 @@ class Urls:
         service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
         return service.view if service else None
 
+    def shown(self, key: Key) -> UrlView | None:
+        """Like `view`, without the answers that are out of date."""
+        service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
+        return service.shown if service else None
+
     def probed_s(self, key: Key) -> float:
         """The monotonic start of the probe that `view` shows."""
         service = self._services.get(key.name)
@@ -117,14 +131,14 @@ class Urls:
 
     def domains(self) -> list[DomainView]:
         """The last results of all services' domains."""
-        return [domain for _, service in sorted(self._services.items()) for domain in service.view.domains]
+        return [domain for _, service in sorted(self._services.items()) for domain in service.shown.domains]
 
     async def probe(self, names: Iterable[str]) -> tuple[UrlView, ...]:
         """The results of probes that start after this call. Workloads without a URL are left out."""
         services = [self._services[name] for name in sorted(self._services.keys() & names)]
         if self._observations.is_ready():
             await asyncio.gather(*map(self._refresh, services))
-            return tuple(service.view for service in services)
+            return tuple(service.shown for service in services)
         return tuple(url_view(service.spec, service.targets, Watch()) for service in services)
 
     async def probe_cluster(self, cluster: str) -> tuple[UrlView, ...]:
@@ -149,6 +163,18 @@ class Urls:
         for name, service in self._services.items() if self._observations.is_ready() else ():
             if service.watch.failing_s == math.inf and not service.lock.locked() and self._cluster(name) == cluster:
                 self._tasks.wake(name)
+
+    def follow_replicas(self, key: Key) -> None:
+        """Probe a service at once if it has lost its last ready replica, or has one again after an outage."""
+        service = self._services.get(key.name) if key.kind is Kind.WORKLOAD else None
+        seen = self._observations.seen(key) if service else None
+        if service is None or seen is None or has_ready_replica(seen) == service.is_up:
+            return
+        service.is_up = not service.is_up
+        if not service.is_up:
+            service.lost_s = self._clock.monotonic_s()
+        if service.shown.state is not UrlState.ANSWERING:
+            self._tasks.wake(key.name)
 
     def _follow(self, key: Key, document: SpecDocument | None) -> None:
         """Track a changed spec: add, update or drop its service, and wake the service's task."""
@@ -178,6 +204,8 @@ class Urls:
         await self._refresh(service)
         if service.watch.record != self._records.known.get(name, UrlRecord()):
             await self._records.put(name, service.watch.record)
+        if service.watch.state is UrlState.ANSWERING and not service.is_up:
+            return RETRY_S  # the answer may have come from a container that is about to exit
         return service.watch.pause_s
 
     async def _refresh(self, service: _Service) -> None:
@@ -190,8 +218,7 @@ class Urls:
             spacing_s = min(RETRY_S, max(SPACING_S, count / TARGETS_PER_S))
             await self._clock.sleep(max(0.0, service.probed_s + spacing_s - self._clock.monotonic_s()))
             began_s = self._clock.monotonic_s()
-            self._note(service, await self._observe(service))
-            service.probed_s = began_s
+            self._note(service, await self._observe(service), began_s)
 
     async def _observe(self, service: _Service) -> Watch:
         """Probe the targets, and return the service's next state. A paused site and a stopped service are not probed.
@@ -215,7 +242,7 @@ class Urls:
             wall_s=wall_s,
             labels=labels_digest(spec),
             is_rolled_out=view.converged,
-            disruptions=await self._disruptions(needed, view.cluster),
+            disruptions=await self._disruptions(spec.name, needed, view.cluster),
             is_maintained=view.cluster in self._observations.drains().maintained,
             is_releasing=any(self._is_releasing(document) for document, _ in needed),
         )
@@ -255,12 +282,14 @@ class Urls:
         others = ((document, _workload(document)) for document in await self._catalog.list(Kind.WORKLOAD))
         return [(document, other) for document, other in others if other and may_need(spec, other)]
 
-    async def _disruptions(self, needed: Sequence[tuple[SpecDocument, WorkloadSpec]], cluster: str) -> Disruptions:
+    async def _disruptions(
+        self, name: str, needed: Sequence[tuple[SpecDocument, WorkloadSpec]], cluster: str
+    ) -> Disruptions:
         """The known events that may explain a failure, such as a stopped database or a node that is down."""
         specs = {spec.name: spec for _, spec in needed}
         views = await self._status.views_of([document for document, _ in needed])
         problems = self._status.monitor.known_problems.values()
-        return disruptions(cluster, ((specs[view.name], view) for view in views), problems)
+        return disruptions(name, cluster, ((specs[view.name], view) for view in views), problems)
 
     def _is_releasing(self, document: SpecDocument) -> bool:
         """Whether the workload has just been changed, or its rollout or restart is under way."""
@@ -268,12 +297,15 @@ class Urls:
         is_recent = any(self._clock.wall_s() - revision.when_s < RELEASE_S for revision in document.history[:1])
         return is_recent or bool(problem and problem.reason == "Updating")
 
-    def _note(self, service: _Service, watch: Watch) -> None:
+    def _note(self, service: _Service, watch: Watch, began_s: float) -> None:
         """Keep the new state, and tell the views, the log and the overview about it."""
         before = service.view
+        shown = service.shown
         has_begun_to_fail = watch.failing_s < service.watch.failing_s
         service.set_watch(watch)
-        if (view := service.view) != before:
+        service.probed_s = began_s
+        view = service.view
+        if view != before or service.shown != shown:
             self._status.cache.changed(service.spec.key)
         states = {domain.name: domain.state for domain in before.domains}
         for domain in (domain for domain in view.domains if domain.state is not states.get(domain.name)):

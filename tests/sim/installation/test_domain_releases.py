@@ -92,7 +92,8 @@ def test_a_bad_release_is_taken_back(site: Site, version: str, cause: str, repli
     failure = site.failure(version, others={"db": DATABASE}, **keys)
     assert cause in failure.splitlines()[0]
     assert failure.startswith("stack/shop was rolled back, because generation 2 failed: service web: ")
-    assert f"After the rollback, {DOMAIN} answers" in failure
+    assert "After the rollback" not in failure  # the install's own lines have the verdict
+    assert site.last_lines().startswith("Domains: 1 of 1 answers")
     assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
 
 
@@ -122,7 +123,7 @@ def test_a_release_with_data_stays_and_names_the_commands(site: Site) -> None:
     changed = {"db": {**DATABASE, "image": "web:2"}}
     failure = site.failure("deaf", others=changed)
     assert "(not rolled back: db has changed, and has a volume)" in failure
-    assert f"Now, {DOMAIN} does not answer: HTTP 502." in failure
+    assert ("Now, " in failure, f"{DOMAIN}  does not answer: HTTP 502" in site.last_lines()) == (False, True)
     assert failure.endswith("To roll back, run `skep stack rollback shop --wait`.")
     # A rollback of the next attempt would take the database back too.
     assert "(not rolled back: db has changed" in site.failure("crash8", others=changed)
@@ -200,6 +201,44 @@ def test_a_deploy_by_hand_fails_and_stays(site: Site) -> None:
     with pytest.raises(CommandError, match=r"has not answered for 1m since the rollout: HTTP 502 \[DeployFailed\]"):
         wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
     assert (site.versions(), site.results()) == ({"deaf"}, ["succeeded", "failed"])
+
+
+@pytest.mark.parametrize(
+    ("rolls_back", "verdict"),
+    [(False, f"Now, {DOMAIN} does not answer"), (True, f"After the rollback, {DOMAIN} answers")],
+)
+def test_a_failed_deploy_by_hand_ends_with_a_new_probe(site: Site, rolls_back: bool, verdict: str) -> None:
+    site.release("1")
+    site.write("crash8", deploy={"restart_policy": {"delay": "60s"}})
+    [shop] = site.laptop.read()[1:]
+    shop = replace(shop, spec=replace(shop.spec, rollback_on_failure=rolls_back))
+    site.laptop.post("/v1/apply", {"files": stacks.files_of([shop])})
+    with pytest.raises(CommandError, match=verdict):
+        wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
+
+
+def test_an_answer_is_void_once_the_last_replica_is_lost(site: Site) -> None:
+    async def crash() -> None:
+        await urls.probe(["shop_web"])
+        site.swarm.services.end("shop_web", 1, 3)
+
+    urls = site.laptop.project.core.urls
+    site.release("1", deploy={"restart_policy": {"delay": "60s"}})
+    site.laptop.run(crash())
+    for _ in range(30):
+        site.sleep(0.1)
+        [view] = (view for view in site.laptop.get("/v1/status?fresh=true")["workloads"] if view["url"])
+        assert view["ready"] or "answering" not in (view["url"]["state"], urls.domains()[0].state)
+    assert domain_lines([view])[-2:] == [
+        "  Cause: shop_web has no ready replica",
+        "  To do: Begin with shop_web. To see why no replica is ready, run `skep workload describe shop_web`.",
+    ]
+
+
+def test_the_advice_follows_a_failed_release(site: Site) -> None:
+    site.release("1", volumes=["data:/data"])
+    site.failure("crash1", volumes=["data:/data"], deploy={"restart_policy": {"delay": "60s"}})
+    assert "To do: The release of shop_web failed. Correct it" in site.last_lines()
 
 
 def interrupted(site: Site, version: str, **keys: Any) -> None:

@@ -44,6 +44,7 @@ def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url() -> None:
             assert (await state(site), site.alerts()) == ("stopped", [])
             await site.core.lifecycle.carry_out("start", key, (), ANN)
             await site.clock.sleep(60)
+        await site.clock.sleep(10)  # between two probes, so that the Swarm misses the host before the URL is a problem
         site.site.switch(site.db_host, on=False)
         await site.clock.sleep(900)
         causes = {alert.reason: alert.cause for alert in site.alerts()}

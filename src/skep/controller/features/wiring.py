@@ -165,7 +165,8 @@ def _connect_status(features: Features) -> None:
     """Let views and problems show what later features know."""
     core = features.core
     status = core.status
-    status.url_of = features.urls.urls.view
+    status.url_of = features.urls.urls.shown
+    status.cache.on_change = features.urls.urls.follow_replicas
     status.monitor.on_node_down = features.urls.urls.probe_soon
     status.monitor.last_backups = features.backups.last_good
     # An application that crashes while a round has stopped its database needs nobody.

@@ -172,6 +172,11 @@ def _counting_tasks(view: KeyView, seen: LastReconcile) -> KeyView:
     return replace(counts, outdated=running - updated, members=())
 
 
+def has_ready_replica(seen: LastReconcile) -> bool:
+    """Whether a workload had a ready container or task when it was observed."""
+    return any(member.healthy if seen.desired.numbered else member.running for member in seen.observed.members)
+
+
 def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry | None, now: Now) -> MemberView:
     node = member.node
     return MemberView(
@@ -275,7 +280,7 @@ class ViewCache:
     """Caches status views, which are polled often and change rarely.
 
     `make` returns a document's view and the monotonic time of its observation, if any. `wake` is called with a stack
-    when the view of one of its workloads changes.
+    when the view of one of its workloads changes. `on_change` is called with each key whose view is invalidated.
     """
 
     def __init__(
@@ -285,12 +290,14 @@ class ViewCache:
     ) -> None:
         self._make = make
         self._wake = wake
+        self.on_change: Callable[[Key], None] = lambda key: None
         self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
         self._by_document: dict[int, _Entry] = {}  # by `id(document)`: the catalog keeps one object for each version
 
     def changed(self, key: Key) -> None:
         """Invalidate the key's view."""
+        self.on_change(key)
         self.changes.add(key)
         if entry := self._entries.get(key):
             entry.made = False

@@ -18,7 +18,7 @@ LOGGED_MAX = 300
 """Characters of a proxy's error in an advice."""
 
 HOST_FIRST = "Begin with the failed host, and the services that wait for it. `skep status` has the steps for each."
-"""For an error of the application or its proxy, while a host has failed and a needed service has no replica."""
+"""For a target that is down while a host has failed and a needed service has no replica."""
 
 _LOGS = "See the logs of the service and of its proxy."
 _LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
@@ -105,6 +105,23 @@ def proxy_advice(check: UrlCheck, one: ProxyReply) -> str:
             "a certificate, or have no router for the name. For a private CA, set x-skep.ca_file."
         )
     return _OF_DOMAINS.get(one.reply.fault or one.reply.status) or url_advice(check, one.reply)
+
+
+def lagging_advice(check: UrlCheck, one: ProxyReply) -> str:
+    """The advice for a failure through a proxy while another one answers, which shows that skep trusts the CA."""
+    if one.logged or one.reply.fault is not UrlFault.CERTIFICATE:
+        return proxy_advice(check, one)
+    return (
+        "Another proxy has a trusted certificate, and this one may still be ordering its own. If that takes more "
+        f"than a few minutes, run `skep workload logs {one.proxy.service}`."
+    )
+
+
+def replica_advice(service: str, *, has_failed_release: bool) -> str:
+    """The advice for a target that is down while `service` has no ready replica."""
+    if has_failed_release:
+        return f"The release of {service} failed. Correct it and deploy again, or roll back to one that worked."
+    return f"Begin with {service}. To see why no replica is ready, run `skep workload describe {service}`."
 
 
 def way_advice(result: Result, *, is_new: bool = False) -> str:

@@ -12,6 +12,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.urls import UrlState
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import halt_of
+from skep.planner.urls.advice import replica_advice
 
 NOTICE_S = 300.0
 """A problem may be found this long after the domain that it has brought down."""
@@ -29,6 +30,8 @@ class Disruption:
     is_of_hosts: it concerns hosts and not a service, so it can also explain a failure that only DNS leads to.
     is_accident: a host has failed or a round has stopped, so no plan excuses a failure.
     is_of_cluster: the Swarm itself is in trouble, so its list of proxies may be out of date.
+    is_own: it is the outage of the URL's own service, and so more than a suspect.
+    advice: what to do about a service that should have a ready replica. Empty for other events.
     """
 
     text: str
@@ -36,6 +39,8 @@ class Disruption:
     is_of_hosts: bool = False
     is_accident: bool = False
     is_of_cluster: bool = False
+    is_own: bool = False
+    advice: str = ""
 
 
 Disruptions = Mapping[str, Disruption]
@@ -73,16 +78,16 @@ def outage_of(spec: WorkloadSpec, view: KeyView) -> UrlState | None:
 
 
 def disruptions(
-    cluster: str, needed: Iterable[tuple[WorkloadSpec, KeyView]], problems: Iterable[ProblemView]
+    service: str, cluster: str, needed: Iterable[tuple[WorkloadSpec, KeyView]], problems: Iterable[ProblemView]
 ) -> Disruptions:
-    """The outages of the needed workloads, of the cluster and of its nodes, and a round that has stopped."""
+    """The outages of the workloads that `service` needs, of the cluster and its nodes, and a round that has stopped."""
     found: dict[str, Disruption] = {}
     for problem in (problem for problem in problems if problem.cluster == cluster):
         if disruption := _of_hosts(problem):
             found[f"{problem.id}/{problem.reason}"] = disruption
     for spec, view in needed:
         if view.cluster == cluster and (state := outage_of(spec, view)):
-            found[f"{view.key}/{state}"] = Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state)
+            found[f"{view.key}/{state}"] = _of_workload(view, state, is_own=view.name == service)
     return found
 
 
@@ -91,6 +96,13 @@ def awaits_domain(kind: str, cluster: str, since_s: float, dead: Iterable[Proble
     if kind not in ("cluster", "node", "group", "stack", "workload"):
         return False
     return any(problem.cluster == cluster and since_s <= problem.since_s + NOTICE_S for problem in dead)
+
+
+def _of_workload(view: KeyView, state: UrlState, *, is_own: bool) -> Disruption:
+    """The disruption that a workload without a ready replica stands for."""
+    has_failed_release = any(condition.reason == "RevisionFailed" for condition in view.conditions)
+    advice = replica_advice(view.name, has_failed_release=has_failed_release) if state is UrlState.FAILING else ""
+    return Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state, is_own=is_own, advice=advice)
 
 
 def _of_hosts(problem: ProblemView) -> Disruption | None:

@@ -8,7 +8,7 @@ from skep.model.overview import Attention, ProblemView
 from skep.model.spec import WorkloadSpec
 from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlReply, UrlState, UrlView, without_query
 from skep.planner.explain.object_problems import listing
-from skep.planner.urls.advice import proxy_advice, serving_advice, url_advice, way_advice
+from skep.planner.urls.advice import lagging_advice, serving_advice, url_advice, way_advice
 from skep.planner.urls.disruptions import OUTAGE_WORDS
 from skep.planner.urls.targets import ProxyReply, Result, Target
 from skep.planner.urls.watch import Watch, failure_of, labels_digest
@@ -35,10 +35,24 @@ def url_view(spec: WorkloadSpec, targets: tuple[Target, ...], watch: Watch) -> U
         view,
         state=watch.state,
         detail=detail if worst is results[0] else f"{worst.target.name}: {detail}",
-        advice=_lagging_advice(worst) if worst.is_served else serving_advice(worst),
+        advice=_lagging_advice(worst) if worst.is_served else failure_of(worst, watch.causes(worst))[1],
         confirmed=watch.record.labels == labels_digest(spec) and not is_problem,
         domains=tuple(_domain_view(result, watch) for result in results),
     )
+
+
+def without_answers(view: UrlView) -> UrlView:
+    """The view in which each domain that has answered, in any way, counts as not probed. Failures stay."""
+    domains = tuple(map(_without_answer, view.domains))
+    if view.state is not UrlState.ANSWERING:
+        return replace(view, domains=domains)
+    return UrlView(view.service, view.url, domains=domains)
+
+
+def _without_answer(domain: DomainView) -> DomainView:
+    if not domain.is_served:
+        return domain
+    return DomainView(domain.name, has_answered=domain.has_answered, is_routed=domain.is_routed)
 
 
 def _unprobed(service: str, target: Target, state: UrlState, watch: Watch) -> DomainView:
@@ -97,7 +111,7 @@ def _detail(result: Result) -> str:
 
 
 def _lagging_advice(result: Result) -> str:
-    return proxy_advice(result.target.check, result.lagging[0]) if result.lagging else ""
+    return lagging_advice(result.target.check, result.lagging[0]) if result.lagging else ""
 
 
 def _cause(result: Result, watch: Watch) -> str:

@@ -9,7 +9,7 @@ from http import HTTPStatus
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL
 from skep.model.urls import ANSWER_S, ProxyFailure, UrlRecord, UrlReply, UrlState
-from skep.planner.urls.advice import HOST_FIRST, proxy_advice, serving_advice, way_advice
+from skep.planner.urls.advice import HOST_FIRST, lagging_advice, serving_advice, way_advice
 from skep.planner.urls.disruptions import Disruption, Disruptions
 from skep.planner.urls.targets import Result
 
@@ -132,11 +132,13 @@ def failure_of(result: Result, causes: Sequence[Disruption] = ()) -> tuple[UrlRe
     """The reply and the advice of a target that is down, with the known events that may explain it."""
     if result.is_served:
         return result.outside, way_advice(result)
+    lost = [cause for cause in causes if not cause.is_of_hosts and cause.state is UrlState.FAILING]
+    is_server_error = result.reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    culprits = [cause for cause in lost if cause.is_own] or (lost if is_server_error else [])
+    if not culprits:
+        return result.reply, serving_advice(result)
     has_lost_host = any(cause.is_accident for cause in causes)
-    has_lost_service = any(not cause.is_of_hosts and cause.state is UrlState.FAILING for cause in causes)
-    if has_lost_host and has_lost_service and result.reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-        return result.reply, HOST_FIRST
-    return result.reply, serving_advice(result)
+    return result.reply, HOST_FIRST if has_lost_host else culprits[0].advice
 
 
 def stopped(watch: Watch) -> Watch:
@@ -222,7 +224,7 @@ def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
             if result.lagging and not is_excused:
                 lagging_s[key] = watch.lagging_s.get(key, probe.at_s)
             if probe.at_s - lagging_s.get(key, math.inf) >= ANSWER_S:
-                advice = proxy_advice(result.target.check, one)
+                advice = lagging_advice(result.target.check, one)
                 failures.append(ProxyFailure(one.proxy.node_id, one.proxy.node, name, one.reply.detail, advice))
             elif key in known:
                 failures.append(known[key])
