@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
 from skep.cli.errors import CommandError
-from skep.model.phrases import NEXT_TRY
+from skep.model.phrases import NEXT_TRY, WARNING
 from skep.model.user_text import plain as plain  # noqa: PLC0414 - commands take it from here
 
 Given = TypeVar("Given")
@@ -352,3 +352,9 @@ def _yaml_character(char: str) -> str:
     if char in ESCAPES or char.isprintable():
         return ESCAPES.get(char, char)
     return f"\\U{ord(char):08x}"
+
+
+def note_line(note: str) -> str:
+    """A note of a plan as a line, which begins with `Note:` or `Warning:`."""
+    warning = WARNING.read(note)
+    return plain(f"Warning: {warning['text']}" if warning else f"Note: {note}")

@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 
 from skep.cli.changes import details
-from skep.cli.output import INDENT, age, plain, show_whole
+from skep.cli.output import INDENT, age, note_line, plain, show_whole
 from skep.cli.source_tables import short, stack_table, state_text
 from skep.cli.tables import View
 from skep.model.durations import duration_text
@@ -34,8 +34,8 @@ def plan_lines(plan: View) -> Iterator[str]:
         ("Branch", plan["branch"]),
         ("Commit", _commit_text(plan["commit"])),
         ("To do", _install_advice(plan)),
-        *(("Note", note) for note in plan["notes"]),
     )
+    yield from map(note_line, plan["notes"])
     yield ""
     for stack in plan["stacks"]:
         yield plain(f"stack/{stack['name']}: {stack['action']}")
@@ -43,7 +43,7 @@ def plan_lines(plan: View) -> Iterator[str]:
             yield from details(stack["plan"])
         yield from (INDENT + plain(fault) for fault in stack["faults"])
         notes = (*(stack["plan"]["notes"] if stack["plan"] else ()), *stack["notes"])
-        yield from (f"{INDENT}Note: {plain(note)}" for note in notes)
+        yield from (INDENT + note_line(note) for note in notes)
     if not plan["stacks"]:
         yield "The commit has no stacks."
 

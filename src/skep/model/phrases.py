@@ -133,6 +133,9 @@ DEPLOYED_OUTSIDE = "deployed outside skep"
 
 # --- Responses
 
+WARNING = Phrase("warning: {text}")
+"""A warning among the notes of a plan, which are plain texts."""
+
 SIGN_IN = Phrase("{why}: run `{command}`{where}")
 """Refuses the web page's key. web/main.js shows the command apart."""
 

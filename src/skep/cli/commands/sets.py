@@ -10,7 +10,7 @@ from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, stack_path
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import emit, flush, moment, plain, show_whole
+from skep.cli.output import emit, flush, moment, note_line, plain, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
@@ -167,7 +167,7 @@ def _backups_lines(found: View) -> Iterator[str]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"])))
     elif not found["errors"]:
         yield plain(f"skep knows no set of stack {found['stack']}.")
-    yield from (plain(f"Note: {note}") for note in found["notes"])
+    yield from map(note_line, found["notes"])
     if found["transfers"]:
         yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
 

@@ -15,7 +15,7 @@ from skep.cli.api_requests import quoted
 from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.machines import WHY
-from skep.cli.output import INDENT, plain
+from skep.cli.output import INDENT, note_line, plain
 from skep.cli.polling import poll
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.stack_reader import located
@@ -325,7 +325,7 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
         lines += [f"stack/{name}: {action} ({_service_names(by_name[name])})", *_warnings(by_name[name])]
         lines += _clashes(by_name[name], [stack.spec for stack in stacks])
         paths = path_notes(by_name[name].spec.contents, StackContents())
-        lines += (f"{INDENT}Note: {plain(note)}" for note in paths)
+        lines += (INDENT + note_line(note) for note in paths)
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and not is_new:
@@ -396,7 +396,7 @@ def _effects(result: View) -> list[str]:
     The rows of orphans are left out: they name --prune, which an install lacks.
     """
     services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
-    notes = (f"{INDENT}Note: {plain(note)}" for note in result["notes"])
+    notes = (INDENT + note_line(note) for note in result["notes"])
     return [*plan_lines({**result["stack"], "services": services}), *notes]
 
 
@@ -408,7 +408,7 @@ def _untold_effects(result: View, told: Collection[str]) -> list[str]:
 
 
 def _clashes(stack: FolderStack, specs: Sequence[StackSpec]) -> list[str]:
-    return [f"{INDENT}Note: {plain(warning)}" for warning in warnings_among(stack.spec, specs)]
+    return [INDENT + note_line(warning) for warning in warnings_among(stack.spec, specs)]
 
 
 def _warnings(stack: FolderStack) -> list[str]:
