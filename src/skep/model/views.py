@@ -200,6 +200,7 @@ class ServicePlanView:
     `change` is created, configured, adopted, unchanged, removed or orphaned (in no file, but kept without prune).
     `fields` compares the files with the running service. `restarts` of its current `replicas` are replaced.
     `nextRunSeconds` and `nextRunsSeconds` are as in PlanView.
+    `failedIn`: the deploy brings back an image whose last release failed, in this generation of the stack. Otherwise 0.
     """
 
     name: str
@@ -210,6 +211,7 @@ class ServicePlanView:
     note: str = ""
     next_run_s: float = 0.0
     next_runs_s: tuple[float, ...] = ()
+    failed_in: int = 0
 
 
 @dataclass(frozen=True, slots=True)

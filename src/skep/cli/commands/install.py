@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING
 from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
+from skep.cli.install.failed_builds import FailedBuilds
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.source import Handover, converted_files, ignore_warnings, line_end_warning
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, plain, say
-from skep.installation.builds.builder import FolderBuilder
+from skep.installation.builds.builder import FolderBuilder, Freshness, freshness_of
 from skep.installation.certificates import InstalledCertificates
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
@@ -90,11 +91,12 @@ def install(
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
     leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
+    leader = replace(leader, failed_builds=_failed_builds(secrets, again=build))
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder, _workloads(stacks))
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
-    say(_result(folder.marker.name, leader.handover, has_changes=has_changes, is_dry=dry_run))
+    say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
 
@@ -145,6 +147,10 @@ def _builder(
         restores=leader.rebuilder is not None,
         on_recorded=lambda: leader.take_stacks(read()),
     )
+
+
+def _failed_builds(secrets: Secrets, *, again: bool) -> FailedBuilds:
+    return FailedBuilds(lambda build: freshness_of(secrets.folder, build, secrets.key.digest).is_outdated, again)
 
 
 def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:
@@ -211,9 +217,15 @@ def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[Folde
     return Handover(settings.source, setup_of(folder, secrets), warnings, is_new=allowed.may_found)
 
 
-def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -> str:
+def _result(name: str, handover: Handover, builds: Mapping[str, Freshness], *, has_changes: bool, is_dry: bool) -> str:
+    """The last line of an install. `builds` are those that it has not built again."""
     if has_changes:
         return "Dry run: nothing was changed." if is_dry else f"{name} is installed."
+    advice = "To build it, run `skep install --build`."
+    if outdated := [build for build, freshness in builds.items() if freshness.is_outdated]:
+        return f"No changes: the changed source of {', '.join(outdated)} is not built. {advice}"
+    if unknown := [build for build, freshness in builds.items() if freshness is Freshness.UNKNOWN]:
+        return f"No changes: skep cannot tell whether the source of {', '.join(unknown)} has changed. {advice}"
     subject = f"the machines and settings of {name} are" if handover.has_stacks else f"{name} is"
     return f"No changes: {subject} up to date."
 

@@ -10,6 +10,7 @@ from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
+from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds
 from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
@@ -47,6 +48,7 @@ class ApiLeader:
     rollback_on_failure: bool = field(default=False, kw_only=True)
     pull: bool = field(default=False, kw_only=True)
     handover: Handover = field(default_factory=Handover, kw_only=True)
+    failed_builds: FailedBuilds = field(default=NO_BUILDS, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _logins: dict[SshTarget, SshClient] = field(default_factory=dict)
     """One for each server, which all `_clients` share."""
@@ -129,6 +131,7 @@ class ApiLeader:
                 pull=self._pull(),
                 is_new=are_new,
                 login_for=self.settings.login_for,
+                builds=self.failed_builds,
             )
         self._told = stacks.lines
         sections = {
@@ -264,6 +267,7 @@ class ApiLeader:
                 require_lock=require_lock,
                 rollback_on_failure=self.rollback_on_failure,
                 pull=self._pull(),
+                builds=self.failed_builds,
             )
         except CommandError as error:
             return [str(error)]

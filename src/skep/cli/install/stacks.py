@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds, deploy_command
 from skep.cli.install.machines import WHY
 from skep.cli.output import INDENT, note_line, plain
 from skep.cli.polling import poll
@@ -217,11 +218,16 @@ class _Comparison:
             return self._unpulled()
         return [
             f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
-            f"Correct its files, or try them again: `{self._command(name)}"
+            f"{self._correction(name)}, or try them again: `{self._command(name)}"
             + (" --rollback-on-failure`" if self._undone(name) else "`")
             for name, verdict in self.verdicts.items()
             if verdict is Verdict.ABANDONED
         ]
+
+    def _correction(self, name: str) -> str:
+        if self._stacks[name].stack.builds:
+            return "After a change of its source, run `skep install --build`. Otherwise correct its files"
+        return "Correct its files"
 
     def _unpulled(self) -> list[str]:
         """A failure for each stack of the folder that runs another version."""
@@ -239,7 +245,7 @@ class _Comparison:
         return f"changed by hand ({change}), which stays until the folder changes this stack"
 
     def _command(self, name: str) -> str:
-        return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"
+        return deploy_command(self._stacks[name])
 
 
 def _has_new_image(service: View) -> bool:
@@ -293,6 +299,7 @@ def plan_stacks(
     pull: Pull = Pull.NO,
     is_new: bool = False,
     login_for: LoginFor = _no_login,
+    builds: FailedBuilds = NO_BUILDS,
 ) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first.
 
@@ -310,7 +317,8 @@ def plan_stacks(
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
         needed = [found.due[other] for other in sorted(needs[name])]
-        changes = _changes(client, name, needed, {**_options(adopt, no_backup, pull), **_logins(needed, login_for)})
+        options = {**_options(adopt, no_backup, pull), **_logins(needed, login_for)}
+        changes = _changes(client, found.due[name], needed, options, builds)
         lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
@@ -345,7 +353,13 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
     return [name for wave in waves(needs) for request in wave for name in request]
 
 
-def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: Mapping[str, object]) -> list[str]:
+def _changes(
+    client: Client,
+    stack: FolderStack,
+    needed: Sequence[FolderStack],
+    options: Mapping[str, object],
+    builds: FailedBuilds,
+) -> list[str]:
     """The server's plan for one stack, as lines.
 
     The request has the needed stacks too, because their networks may not exist yet. A repository that the server lacks
@@ -355,11 +369,16 @@ def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: 
         plans = _send(client, "/v1/plan", needed, **options, cachedImages="resolve" not in options)
     except CommandError as error:
         if _is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
-            return _changes(client, name, [*map(_without_compose_key, needed)], options)
+            return _changes(client, stack, [*map(_without_compose_key, needed)], options, builds)
         if _is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in options:
-            return _changes(client, name, needed, {**options, "newRepositories": _repositories_of(needed)})
+            return _changes(client, stack, needed, {**options, "newRepositories": _repositories_of(needed)}, builds)
         return _obstacles(error)
-    return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+    plan = _plan_of(stack, plans)
+    return [*_effects(plan), *(INDENT + plain(line) for line in builds.plan_lines(stack, plan))]
+
+
+def _plan_of(stack: FolderStack, plans: Iterable[View]) -> View:
+    return next(plan for plan in plans if plan["key"] == str(stack.spec.key))
 
 
 def _is_refused_for(error: CommandError, field: str) -> bool:
@@ -436,6 +455,7 @@ def deliver_stacks(
     is_rebuild: bool = False,
     rollback_on_failure: bool = False,
     pull: Pull = Pull.NO,
+    builds: FailedBuilds = NO_BUILDS,
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
@@ -445,7 +465,7 @@ def deliver_stacks(
     """
     if rollback_on_failure:
         stacks = with_rollback(stacks)
-    deploys = _Deploys(client, timeout_s, _options(adopt, no_backup, pull), told)
+    deploys = _Deploys(client, timeout_s, _options(adopt, no_backup, pull), told, builds)
     found = deploys.with_retries(lambda: _Comparison(client, stacks, skipped, pull))
     first = set() if is_rebuild else awaited_first(found.specs)
     started: dict[str, Goal] = {}
@@ -469,8 +489,11 @@ def deliver_stacks(
 class _Deploys:
     """Starts deploys, which the server runs in parallel, and collects their failures."""
 
-    def __init__(self, client: Client, timeout_s: float, options: Mapping[str, bool], told: Collection[str]) -> None:
+    def __init__(
+        self, client: Client, timeout_s: float, options: Mapping[str, bool], told: Collection[str], builds: FailedBuilds
+    ) -> None:
         self._client = client
+        self._builds = builds
         self._timeout_s = timeout_s
         self._options = options
         self._told = set(told)
@@ -494,12 +517,20 @@ class _Deploys:
         marks = {stack.spec.name: stack.mark for stack in stacks}
         changes = []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
+            self._refuse_failed_builds(stacks)
             body = {**self._options, **conditions, "why": WHY, "marks": marks}
             changes = self.with_retries(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
             effects = _untold_effects(change, self._told) if shows_effects else []
             _print([f"{change['key']}: deploying generation {change['generation']}", *effects])
         return {goal.key.removeprefix("stack/"): goal for goal in goals(changes)}
+
+    def _refuse_failed_builds(self, stacks: Sequence[FolderStack]) -> None:
+        if not any(map(self._builds.may_refuse, stacks)):
+            return
+        plans = self.with_retries(lambda: _send(self._client, "/v1/plan", stacks, **self._options, cachedImages=True))
+        if refusals := [text for stack in stacks for text in self._builds.refusals(stack, _plan_of(stack, plans))]:
+            raise CommandError("\n".join(refusals))
 
     def finish(self, stack: FolderStack, goal: Goal) -> None:
         """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""

@@ -24,6 +24,7 @@ from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
+from skep.controller.stacks.failed_images import failed_image_warnings, with_failed_images
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
@@ -273,9 +274,11 @@ class StackRequests:
         except UnavailableError as error:
             survey = replace(survey, manager=None, services={}, unreachable=str(error))
             services = await replace(self.services, images=self._images(PLAIN)).plan(survey, resolve=False)
+        services = with_failed_images(services, spec, before)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*reasons, *images.warnings(survey), *_notes(survey, before), *_path_notes(survey)]
+        notes = [*failed_image_warnings(services, spec), *reasons]
+        notes += [*images.warnings(survey), *_notes(survey, before), *_path_notes(survey)]
         notes += await self._rerun_notes(survey, services)
         notes += routing_notes(survey, services)
         notes += await images.builds.notes(spec) if is_new else ()

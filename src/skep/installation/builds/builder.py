@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from enum import Enum, auto
 from itertools import groupby
 
 from skep.installation.builds.bake import Bake, local_path
@@ -25,6 +26,20 @@ from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.files import write_atomically
 
 
+class Freshness(Enum):
+    """How a recorded build compares with its source as it is now."""
+
+    CURRENT = auto()
+    OTHER_KEYS = auto()
+    OTHER_SOURCE = auto()
+    UNKNOWN = auto()
+    """No commit has the build's source, or git does not have the present one."""
+
+    @property
+    def is_outdated(self) -> bool:
+        return self in (Freshness.OTHER_KEYS, Freshness.OTHER_SOURCE)
+
+
 @dataclass(frozen=True, slots=True)
 class _Due:
     """A service to build. With `kept`, no host has that recorded build, and the same source takes its tag again."""
@@ -42,6 +57,8 @@ class FolderBuilder:
     again: also build the services that have a build.
     restores: the install is a rebuild, whose data must not meet newer code unasked.
     on_recorded: called once the record has changed.
+
+    After `plan`, `staying` has the freshness of each build that stays as it is, by name.
     """
 
     def __init__(
@@ -67,6 +84,7 @@ class FolderBuilder:
         self._due: list[_Due] = []
         self._address = ""
         self.has_recorded = False
+        self.staying: dict[str, Freshness] = {}
 
     # --- The plan
 
@@ -97,7 +115,8 @@ class FolderBuilder:
             elif is_lost:
                 lines.append(f"Warning: {self._lost(build, record)}")
             else:
-                lines.append(self._age_line(build, record, source))
+                self.staying[build.name] = freshness_of(self._folder, build, self._digest)
+                lines.append(_age_line(build, record, self.staying[build.name]))
         if self._due:
             refusals += self._obstacles(states)
         if refusals:
@@ -134,16 +153,6 @@ class FolderBuilder:
             )
         if due.origin.dirty or not due.origin.commit:
             yield f"Warning: {build.name}: no commit has this source, so a rebuild of the site cannot repeat the build"
-
-    def _age_line(self, build: ServiceBuild, record: BuildRecord, source: Source) -> str:
-        age_s = time.time() - datetime.fromisoformat(record.time).timestamp()
-        line = f"{build.name}: built {age_text(age_s)} ago from {_described(record)}"
-        if record.keys != self._keys(build):
-            return f"{line}. Its `build` keys or Dockerfile have changed: --build builds it again"
-        is_comparable = record.commit and not record.dirty and source.origin().commit
-        if is_comparable and not source.equals(record.commit):
-            return f"{line}. The source has changed since: --build builds it again"
-        return f"{line}. --build builds it again"
 
     def _lost(self, build: ServiceBuild, record: BuildRecord) -> str:
         """Say why a build that no host has is not built again, and what helps."""
@@ -259,6 +268,30 @@ class FolderBuilder:
                 write_atomically(path, encode_records(after), sync=True, mode=PUBLIC_MODE)
             self.has_recorded = True
             self._on_recorded()
+
+
+def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str]) -> Freshness:
+    """Compare a service's recorded build with its source."""
+    record = build.record
+    if record is None:
+        return Freshness.UNKNOWN
+    if record.keys != keys_digest(folder, build, digest):
+        return Freshness.OTHER_KEYS
+    source = Source(folder.path, build)
+    if source.equals(record.commit):
+        return Freshness.OTHER_SOURCE if record.dirty else Freshness.CURRENT
+    is_comparable = record.commit and not record.dirty and source.origin().commit
+    return Freshness.OTHER_SOURCE if is_comparable else Freshness.UNKNOWN
+
+
+def _age_line(build: ServiceBuild, record: BuildRecord, freshness: Freshness) -> str:
+    age_s = time.time() - datetime.fromisoformat(record.time).timestamp()
+    line = f"{build.name}: built {age_text(age_s)} ago from {_described(record)}"
+    if freshness is Freshness.OTHER_KEYS:
+        return f"{line}. Its `build` keys or Dockerfile have changed: --build builds it again"
+    if freshness is Freshness.OTHER_SOURCE:
+        return f"{line}. The source has changed since: --build builds it again"
+    return f"{line}. --build builds it again"
 
 
 def keys_digest(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str]) -> str:
