@@ -12,7 +12,7 @@ from skep.specs import parse, validation
 from skep.specs.endpoints import SshTarget
 from skep.specs.parse import ParsedSpec, SourceFile
 from skep.specs.schema import Properties
-from skep.specs.ssh_hosts import SshProperties, address_fault
+from skep.specs.ssh_hosts import SshProperties, address_fault, host_group_faults
 
 HOSTS_PLUGIN = "instance-ssh"
 SWARM_FLAVOR = "flavor-swarm"
@@ -49,7 +49,7 @@ def read_hosts(file: SourceFile, name: str) -> tuple[FolderHost, ...]:
     hosts: list[FolderHost] = []
     for parsed in groups:
         if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
-            found = list(_address_faults(parsed.spec, hosts))
+            found = [*host_group_faults(parsed.spec), *_address_faults(parsed.spec, hosts)]
             hosts += _hosts(parsed.spec, name, found)
             found += _flavor_faults(parsed.spec.flavor)
             faults += [_located(fault, parsed) for fault in dict.fromkeys(found)]
@@ -93,9 +93,9 @@ def _hosts(group: GroupSpec, name: str, faults: list[Fault]) -> list[FolderHost]
 
 
 def _address_faults(group: GroupSpec, earlier: Sequence[FolderHost]) -> Iterator[Fault]:
-    """The faults of a group's addresses. `earlier` are the hosts of the groups before it."""
-    if group.allocation.size:
-        yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
+    """The faults of a group's ID and addresses. `earlier` are the hosts of the groups before it."""
+    for other in {host.group for host in earlier if host.group.casefold() == group.id.casefold()} - {group.id}:
+        yield Fault(f"differs only in case from the group {other}. Choose another ID", "ID")
     taken = {host.address: f"{host.address} is in the group {host.group} too" for host in earlier}
     for index, address in enumerate(group.allocation.logical_ids):
         if why := address_fault(address) or taken.get(address):

@@ -2,7 +2,7 @@
 
 import errno
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -59,6 +59,21 @@ def _checked_stacks(files: FolderFiles, cluster: str, repositories: Collection[s
     if faults:
         raise InvalidError(list(dict.fromkeys(faults)))
     return tuple(stacks)
+
+
+def first_install_faults(stacks: Sequence[FolderStack], *, adopt: bool) -> list[Fault]:
+    """The faults for which the server would refuse these stacks, as far as the files show them."""
+    from skep.controller.stacks import first_install  # noqa: PLC0415 - later installs ask the server, and need not load it
+
+    specs = [stack.spec for stack in stacks]
+    faults: list[Fault] = []
+    for stack in stacks:
+        if adopt:
+            found = first_install.faults_on_any_swarm(stack.spec)
+        else:
+            found = first_install.faults_on_new_swarm(stack.spec, specs)
+        faults += map(stack.stack.locate, found)
+    return list(dict.fromkeys(faults))
 
 
 def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Iterator[Fault]:

@@ -27,7 +27,7 @@ from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
-from skep.installation.stack_files import setup_of, stack_reader
+from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
@@ -86,7 +86,7 @@ def install(
     if pull and allowed.restore:
         raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
     secrets = Secrets.unlock(folder)
-    settings, stacks, read_again = _read(folder, secrets)
+    settings, stacks, read_again = _read(folder, secrets, allowed)
     rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
@@ -231,10 +231,11 @@ def _result(name: str, handover: Handover, builds: Mapping[str, Freshness], *, h
 
 
 def _read(
-    folder: Folder, secrets: Secrets
+    folder: Folder, secrets: Secrets, allowed: Consent
 ) -> tuple[FolderSettings, Sequence[FolderStack], Callable[[], Sequence[FolderStack]]]:
     """Read the settings and the stacks, and check the hosts. Raises InvalidError with the faults of all files.
 
+    Only a first install makes the server's checks too. Later, a refused stack must hold back no repair or rebuild.
     The function returns the same stacks, with the builds that have been recorded since.
     """
     faults: list[Fault] = []
@@ -248,6 +249,8 @@ def _read(
     read = stack_reader(folder, secrets, settings.repositories if settings else None)
     with _collecting(faults):
         stacks = read()
+        if not (folder.marker.swarm_id or allowed.restore):
+            faults += first_install_faults(stacks, adopt=allowed.adopt)
     if faults or settings is None:
         raise InvalidError(faults)
     return settings, stacks, read

@@ -27,9 +27,11 @@ from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.model.volumes import VolumeSwap, VolumeUse, backup_policies
+from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
+from skep.planner.stacks.objects import declared, external
 from skep.planner.volumes.paths import path_notes
 from skep.planner.volumes.swaps import keeping_advice, swap_cause, volume_uses
 from skep.specs.compose.folder import FolderStack
@@ -332,6 +334,7 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
         action = "deploy" if is_new else "deploy, if it is new or changed"
         lines += [f"stack/{name}: {action} ({_service_names(by_name[name])})", *_warnings(by_name[name])]
         lines += _clashes(by_name[name], [stack.spec for stack in stacks])
+        lines += _undefined(by_name[name], stacks) if is_new else ()
         paths = path_notes(by_name[name].spec.contents, StackContents())
         lines += (INDENT + note_line(note) for note in paths)
     if cause:
@@ -343,6 +346,17 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
     if stacks and adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
     return StacksPlan(lines, bool(stacks), is_settled=False)
+
+
+def _undefined(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[str]:
+    """Warn of the external objects that a new Swarm lacks."""
+    defined = {ref for other in stacks for ref in declared(other.spec.contents)}
+    builtin = {("network", name) for name in BUILTIN_NETWORKS}
+    return [
+        f"{INDENT}Warning: no stack defines the external {kind} {plain(name)}, so this deploy fails unless the Swarm "
+        "has it. Define it in a stack, or create it on a manager and install again"
+        for kind, name in sorted(external(stack.spec.contents) - defined - builtin)
+    ]
 
 
 def _service_names(stack: FolderStack) -> str:

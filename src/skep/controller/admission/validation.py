@@ -1,7 +1,7 @@
 """Reports everything in a spec that plugins or Docker would reject, with file, line and path."""
 
 import asyncio
-from collections.abc import Awaitable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 
 from skep.controller.admission.orphans import Elsewhere, all_here
 from skep.controller.clusters.static import StaticClusters
@@ -9,13 +9,14 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, InvalidError, NotFoundError
-from skep.model.spec import GroupSpec, Key, Kind, Spec, Updating, WorkloadSpec
+from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Role
 from skep.planner.render.docker_limits import faults_on
 from skep.ports import ChecksLogicalIds, Joins, LendsHosts, Plugins, can
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues
 from skep.specs.parse import ParsedSpec
+from skep.specs.ssh_hosts import host_group_faults
 from skep.store.documents import SpecDocument
 
 
@@ -78,7 +79,7 @@ class Validator:
             *await self._ask(parsed, "Properties.Instance", self._instance(spec)),
         ]
         if self._has_hosts(spec):
-            faults += [self._placed(parsed, fault) for fault in _host_group_faults(spec)]
+            faults += [self._placed(parsed, fault) for fault in host_group_faults(spec)]
         elif spec.maintenance:
             faults.append(self._placed(parsed, Fault(_ONLY_FOR_HOSTS, "Properties.Maintenance")))
         if faults and (why := await self._elsewhere(spec)):
@@ -132,15 +133,6 @@ class Validator:
 
 _ONLY_FOR_HOSTS = "works only with instance-ssh: skep updates its own machines by replacing them"
 _NOT_FOR_HOSTS = "has no effect on hosts: use flavor-swarm with only Type, Cluster and NodeLabels"
-
-
-def _host_group_faults(spec: GroupSpec) -> Iterator[Fault]:
-    if spec.allocation.size:
-        yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
-    if spec.images:
-        yield Fault("skep copies no images to hosts: push them to a registry", "Properties.Images")
-    if spec.updating != Updating():
-        yield Fault("has no effect, because skep never replaces a host", "Properties.Updating")
 
 
 def _below(path: str, fault: Fault) -> Fault:

@@ -1,7 +1,7 @@
 """Finds the reasons why a stack cannot be deployed. On a Swarm, nothing is refused for a limit that Docker lacks."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -45,7 +45,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     if survey.cluster.kind is ClusterKind.SWARM:
         yield from _port_faults(survey)
         yield from _port_swap_faults(survey)
-        yield from _swarm_service_faults(survey)
+        yield from swarm_service_faults(survey.workloads)
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
@@ -225,15 +225,18 @@ _RESERVED_MEMORY_MIN = 4 * 1024 * 1024
 _NANO_CPUS_MIN = 1_000_000
 
 
-def _swarm_service_faults(survey: StackSurvey) -> Iterator[Fault]:
-    for workload in survey.workloads:
+def swarm_service_faults(workloads: Iterable[WorkloadSpec]) -> Iterator[Fault]:
+    """Find the settings of services that every Swarm rejects."""
+    for workload in workloads:
         for fault in faults_on(ClusterKind.SWARM, workload):
             if (path := _REJECTED_BY_SWARM.get(fault.path.partition("[")[0])) is not None:
                 yield Fault(fault.message, _path(workload) + path)
         yield from _resource_faults(workload)
         ports = list_at(origin_of(workload).body, "EndpointSpec", "Ports")
         if workload.endpoint_mode == "dnsrr" and any(str(value_at(p, "PublishMode")).lower() != "host" for p in ports):
-            yield Fault("with `endpoint_mode: dnsrr`, each port needs `mode: host`", f"{_path(workload)}.ports")
+            rule = "with `endpoint_mode: dnsrr`, each port needs `mode: host`"
+            hint = ". A service with a `domain` needs no `ports`" if origin_of(workload).options.domains else ""
+            yield Fault(rule + hint, f"{_path(workload)}.ports")
 
 
 def _resource_faults(workload: WorkloadSpec) -> Iterator[Fault]:
