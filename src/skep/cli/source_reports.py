@@ -8,6 +8,7 @@ from skep.cli.output import INDENT, age, note_line, plain, show_whole
 from skep.cli.source_tables import short, stack_table, state_text
 from skep.cli.tables import View
 from skep.model.durations import duration_text
+from skep.model.phrases import WARNING
 
 
 def status_lines(view: View) -> Iterator[str]:
@@ -34,8 +35,9 @@ def plan_lines(plan: View) -> Iterator[str]:
         ("Branch", plan["branch"]),
         ("Commit", _commit_text(plan["commit"])),
         ("To do", _install_advice(plan)),
+        *(("Note", note) for note in plan["notes"] if not WARNING.read(note)),
     )
-    yield from map(note_line, plan["notes"])
+    yield from (note_line(note) for note in plan["notes"] if WARNING.read(note))
     yield ""
     for stack in plan["stacks"]:
         yield plain(f"stack/{stack['name']}: {stack['action']}")

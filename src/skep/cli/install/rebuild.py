@@ -7,7 +7,7 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
-from skep.cli.install.stacks import Pull, deliver_stacks, files_of
+from skep.cli.install.stacks import deliver_stacks, files_of
 from skep.cli.output import say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
@@ -120,7 +120,13 @@ class Rebuilder:
         self.is_paused = pause_site(client)
 
     def deliver(
-        self, client: Client, require_lock: Callable[[], None], told: Collection[str] = (), **options: bool
+        self,
+        client: Client,
+        require_lock: Callable[[], None],
+        told: Collection[str] = (),
+        *,
+        adopt: bool = False,
+        no_backup: bool = False,
     ) -> None:
         """Restore and deploy all stacks. Those that serve a repository come back first.
 
@@ -150,8 +156,8 @@ class Rebuilder:
                     skipped=skipped,
                     require_lock=require_lock,
                     is_rebuild=True,
-                    pull=Pull.NO,
-                    **options,
+                    adopt=adopt,
+                    no_backup=no_backup,
                 )
                 left = left - due
             next(poll(client, lambda: client.post(f"{PATH}/finish"), say))

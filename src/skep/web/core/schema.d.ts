@@ -995,6 +995,7 @@ export interface ServicePlanView {
   note: string;
   nextRunSeconds: number;
   nextRunsSeconds: Array<number>;
+  failedIn: number;
 }
 
 export interface ServiceSummary {
