@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from skep.cli.commands.install import _result
 from skep.cli.install.builds import builds_of
+from skep.cli.install.source import Handover
 from skep.cli.install.terminal import Terminal
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.builder import FolderBuilder
@@ -59,6 +61,7 @@ class Project:
         plan = await subject.plan([host.state for host in hosts.values()], hosts, needs_all=needs_all)
         if plan.builder:
             await subject.build(hosts[plan.builder])
+        self.last_line = _result("prod", Handover(), subject.staying, has_changes=bool(plan.builder), is_dry=False)
         return "\n".join(plan.lines)
 
 
@@ -88,6 +91,21 @@ async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:
     commit(project.root)
     await project.install(again=True)
     assert (project.record.tag, project.record.dirty) == (second.tag, False)
+
+
+async def test_only_a_source_that_is_seen_unchanged_is_up_to_date(project: Project) -> None:
+    await project.install()
+    assert project.last_line == "No changes: prod is up to date."
+    outdated = "No changes: the changed source of shop/web is not built. To build it, run `skep install --build`."
+    write(project.dockerfile, "two")
+    await project.install()
+    assert project.last_line == outdated
+    await project.install(again=True)
+    await project.install()
+    assert project.last_line.startswith("No changes: skep cannot tell whether the source of shop/web has changed")
+    write(project.dockerfile, "one")
+    await project.install()
+    assert project.last_line == outdated
 
 
 async def test_a_failed_build_records_nothing(project: Project) -> None:

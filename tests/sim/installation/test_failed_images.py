@@ -1,0 +1,88 @@
+"""After a rollback, the folder still names the image that has failed."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.cli.errors import CommandError
+from skep.cli.install.failed_builds import FailedBuilds
+from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.model.build_record import BuildRecord, encode_records, image_of
+from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
+from tests.sim.stack_files import request
+
+__all__ = ["laptop"]
+
+pytestmark = pytest.mark.slow
+
+
+def fail_and_roll_back(laptop: Laptop, image: str) -> None:
+    laptop.project.sim.world.mark_bad(image)
+    with pytest.raises(CommandError, match="stack/shop"):
+        laptop.install()
+    laptop.roll_back()
+
+
+def test_a_tag_that_has_failed_is_a_warning_until_it_succeeds(laptop: Laptop) -> None:
+    laptop.release(1)
+    laptop.write("shop", web={"image": "web:2"})
+    fail_and_roll_back(laptop, "web:2")
+    laptop.write("shop", web={"image": "web:1"})
+    assert "may fail again" not in laptop.plan()
+    laptop.write("shop", web={"image": "web:2", "user": "1"})
+    warning = "shop_web may fail again, because this deploy brings back web:2, whose last release failed"
+    assert f"  Warning: {warning} in generation 2" in laptop.plan()
+    by_hand = request(replace(laptop.read()[0].spec, resolve_image="always"))
+    [plan] = laptop.post("/v1/plan", {"files": [{"name": file.name, "text": file.text} for file in by_hand]})
+    assert plan["stack"]["notes"][0].startswith(f"warning: {warning}")
+    laptop.project.swarm.services.bad_images.clear()
+    assert (laptop.install(), laptop.release(1)) == (DEPLOYED, DEPLOYED)
+    laptop.write("shop", web={"image": "web:2"})
+    assert "may fail again" not in laptop.plan()
+
+
+def test_a_failure_is_not_held_against_an_image_that_ran_before_it(laptop: Laptop) -> None:
+    laptop.release(1)
+    laptop.write("shop", web={"image": "web:1"}, db={"image": "web:2"})
+    laptop.project.sim.world.mark_bad("web:2")
+    with pytest.raises(CommandError, match="stack/shop"):
+        laptop.install()
+    laptop.project.swarm.services.bad_images.clear()
+    laptop.write("shop", web={"image": "web:2"}, db={"image": "web:1"})
+    laptop.install()
+    laptop.write("shop", web={"image": "web:1"}, db={"image": "web:1"})
+    assert "may fail again" not in laptop.plan()
+
+
+def record_build(laptop: Laptop, tag: str) -> str:
+    record = BuildRecord(tag, "", False, "", "", "2026-01-01T00:00:00Z")
+    (laptop.folder.path / "builds.json").write_bytes(encode_records({"shop/web": record}))
+    image = image_of("shop/web", tag)
+    for node in laptop.project.swarm.nodes.values():
+        node.host.images[image] = f"sha256:{tag}"
+    return image
+
+
+def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -> None:
+    laptop.write("shop", web={"build": "."})
+    record_build(laptop, "good")
+    laptop.install()
+    fail_and_roll_back(laptop, record_build(laptop, "bad"))
+    assert "After a change of its source, run `skep install --build`" in laptop.plan()
+    laptop.write("shop", web={"build": ".", "user": "1"})
+    laptop.write("wiki")
+    assert "brings back build shop/web:bad" in laptop.plan()
+    assert "will not be deployed" not in laptop.plan()
+
+    changed = FailedBuilds(is_outdated=lambda _: True)
+    assert "will not be deployed" in str(plan_stacks(laptop, laptop.read(), builds=changed).lines)
+    laptop.steps = []
+    with pytest.raises(CommandError, match=r"generation 2.*`skep install --build`.*anyway: `skep stack deploy"):
+        deliver_stacks(laptop, laptop.read(), timeout_s=300, builds=changed)
+    assert (laptop.steps, laptop.image()) == (["deploy wiki", "ready wiki"], "web:good")
+
+    again = replace(changed, builds_again=True)
+    assert "shop/web is built first" in str(plan_stacks(laptop, laptop.read(), builds=again).lines)
+    record_build(laptop, "mended")
+    deliver_stacks(laptop, laptop.read(), timeout_s=300, builds=again)
+    assert laptop.image() == "web:mended"
