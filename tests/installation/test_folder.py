@@ -3,11 +3,13 @@
 import json
 import os
 import re
+import time
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from skep.installation.certificates import InstalledCertificates
 from skep.installation.folder import Folder
 from skep.installation.marker import FORMAT, MARKER_FILE
 from skep.installation.secrets import STORE_KEY, Secrets, previous_files
@@ -50,6 +52,7 @@ def test_the_commented_settings_are_valid(tmp_path: Path) -> None:
     secrets = make_folder(tmp_path)
     for name in ("alerts", "backup-password", "backup-s3"):
         secrets.put(name, b"https://example.org/hook")
+    InstalledCertificates(secrets).make_ca(time.time(), days=365)
     path = secrets.folder.settings_path
     path.write_text(re.sub(r"(?m)^# (?=\[|\w+ = )", "", path.read_text().partition("# [source]")[0]))
     assert len(read_settings(secrets.folder, secrets).repositories) == 1

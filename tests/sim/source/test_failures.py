@@ -96,7 +96,7 @@ async def test_a_stack_is_refused_until_its_repository_has_opened(site: Followed
     await site.restart()
     top = {"volumes": {"data": {"x-skep": {"backup": {"to": REPOSITORY.name, "schedule": "@daily"}}}}}
     assert await site.push(stack(volumes=["data:/data"], top=top), BLOG) == "failed"
-    assert ("could start empty" in await site.detail(), [*site.images()]) == (True, ["blog_web"])
+    assert ("has not opened" in await site.detail(), [*site.images()]) == (True, ["blog_web"])
 
 
 @scenario

@@ -114,7 +114,7 @@ class StackChanges:
         unopened = {name: repository.network for name, repository in self.repositories.items() if name not in opened}
         if held_back(specs, unopened):
             raise RefusedError(
-                "a new volume could start empty although it has backups, because its repository has not opened. "
+                "skep cannot see whether a new volume has backups, because its repository has not opened. "
                 "Run `skep install`, and then `skep source sync`"
             )
         checked = [await self._check(stack, specs) for stack in stacks]
