@@ -16,7 +16,7 @@ from tests.sim.planner_world import Planner
 
 ORDER = (
     *("members", "quorum", "placement", "restarts", "probation", "data_holds", "draft"),
-    *("replicas", "rollout", "health", "hosts", "planner"),
+    *("pulls", "replicas", "rollout", "health", "hosts", "planner"),
 )
 """Load order: each module imports only earlier ones."""
 
