@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import shlex
 import socket
 import ssl
 from collections.abc import Iterator
@@ -16,12 +17,14 @@ from tests.engines import conda, postgres, restic
 from tests.engines.host import NAME_SERVER
 from tests.engines.pebble import pebble
 from tests.engines.receivers import Webhook, webhook
-from tests.engines.ssh_hosts import SshHosts
+from tests.engines.ssh_hosts import SshHost, SshHosts
 
 S3_PORT, S3_USER, S3_KEY = 9000, "shop", "Zq7Xbucket"
 S3_URL = f"http://{NAME_SERVER}:{S3_PORT}"
 SECRET_PREFIX = "Zq7X"
 """Of every secret value."""
+OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
+"""A host trusts these once skep has installed the package ca-certificates."""
 ANSWER_S = 10.0
 CONNECT_S = 1.0
 """After this much silence, a visitor turns to the name's next address."""
@@ -46,6 +49,10 @@ class Internet:
         """Move an image from the outer engine into the registry."""
         self.network.hub.publish(image)
         self.network.engine.docker("rmi", image)
+
+    def give_authority(self, host: SshHost) -> None:
+        """Put the root of the certificates on a bare host."""
+        host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(self.root)} >{OWN_AUTHORITIES}/pebble.crt")
 
     def point(self, name: str, address: str, *spare: str) -> None:
         """Set a DNS record. Only visitors know the `spare` addresses."""

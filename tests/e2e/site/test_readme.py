@@ -1,7 +1,6 @@
 """The first screen of the README, with its Compose file and commands, on hosts without Docker and Python."""
 
 import re
-import shlex
 from pathlib import Path
 
 import pytest
@@ -17,7 +16,6 @@ README = (Path(__file__).parents[3] / "README.md").read_text()
 [(INIT, INSTALL, LAST_LINES)] = re.findall(r"^\$ (skep .*)\n\$ (skep .*)\n…\n([^`]*)```$", README, re.MULTILINE)
 DOMAIN = "hello.example.test"
 GREETING = "Welcome"
-OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
 
 
 @pytest.mark.docker
@@ -29,7 +27,7 @@ def test_two_commands_put_the_readmes_stack_online(laptop: Laptop) -> None:
         [image] = re.findall(r"image: (\S+)", STACK)
         outside.publish(laptop.network.engine.import_image(image, example_entries(), serve))
         for host in laptop.boot(3, BARE_SYSTEMD):
-            host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
+            outside.give_authority(host)
         outside.point(DOMAIN, laptop.hosts[0].address)
         laptop.variables["no_proxy"] = DOMAIN
 

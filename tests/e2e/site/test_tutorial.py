@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import re
-import shlex
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -19,7 +18,6 @@ from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines import debian, restic
 from tests.engines.host import program_entries
 from tests.engines.host_systems import BARE_SYSTEMD
-from tests.engines.ssh_hosts import SshHost
 
 PAGE = (DOCS / "tutorial.md").read_text()
 PARTS = re.split(r"## 5\. |A minute or two later|## If a host |## Rehearse ", PAGE)
@@ -36,8 +34,6 @@ DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
 UPDATE_S = 300
 """The longest time for which skep collects news for a receiver's next message."""
-OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
-"""A host trusts these once skep has installed the package ca-certificates."""
 
 
 def test_the_tutorial_needs_only_skep_and_as_many_commands_as_it_says() -> None:
@@ -152,7 +148,7 @@ def outside(laptop: Laptop) -> Iterator[Internet]:
         publish_miniflux(outside)
         laptop.variables["no_proxy"] = DOMAIN
         for host in laptop.boot(4, BARE_SYSTEMD):
-            trust_authority(host, outside)
+            outside.give_authority(host)
         outside.point(DOMAIN, laptop.hosts[0].address)
         yield outside
 
@@ -210,7 +206,7 @@ def replace_data_host(reader: Reader) -> None:
     eventually(lambda: categories(outside), {"All", "Bees"})
 
     lost.rebuild(BARE_SYSTEMD, new_host_key=True)
-    trust_authority(lost, outside)
+    outside.give_authority(lost)
     for command in rejoin:
         reader.run(command.replace("192.0.2.13", lost.address))
     nodes = survivor.docker("node", "ls", "--format={{.Status}} {{if .ManagerStatus}}manager{{end}}")
@@ -254,10 +250,6 @@ def publish_miniflux(outside: Internet) -> None:
     entries = program_entries(debian.programs("miniflux") / "miniflux")
     settings = ("ENV PATH=/usr/bin:/bin LISTEN_ADDR=0.0.0.0:8080", "USER 65534", 'CMD ["/usr/bin/miniflux"]')
     outside.publish(outside.network.engine.import_image("miniflux/miniflux:2.2.6", entries, *settings))
-
-
-def trust_authority(host: SshHost, outside: Internet) -> None:
-    host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
 
 
 def add_category(outside: Internet, title: str) -> None:
