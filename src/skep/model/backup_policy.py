@@ -13,12 +13,16 @@ KEPT_MAX = 100_000
 MANUAL_DAYS = 7
 """A backup that a user has asked for stays at least this long, whatever `keep` says."""
 
-While = Literal["stopped", "running"]
+While = Literal["frozen", "stopped", "running"]
 """The state of a volume's writers during the copy that is kept."""
 
-BeforeRelease = bool | Literal["without-stop"]
-"""Whether a deploy that changes an image first takes a set: always, never, or only if that set stops no service."""
+BeforeRelease = bool | Literal["auto", "without-stop"]
+"""Whether a deploy that changes an image first takes a set: always, never, or only if that set stops no service.
 
+With `auto` it always saves the dumps, and takes the whole set if that stops nothing and should be quick.
+"""
+
+AUTO: Final = "auto"
 WITHOUT_STOP: Final = "without-stop"
 
 

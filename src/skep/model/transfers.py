@@ -138,6 +138,8 @@ class Transfer:
     `snapshot` was taken by a backup, or read by a restore. `savedSnapshot` has the data that it overwrote.
     `stack` is set if it is part of the backup or restore of a stack. It may then have several sources and targets, and
     gives no IDs for them. `lock` names the holder of the repository's lock, while the step waits for that.
+    `freezeFault` says why a backup could not freeze its writers. It then stops them if it may, and otherwise fails.
+    `frozenSeconds` is its longest freeze.
     """
 
     id: str
@@ -172,6 +174,8 @@ class Transfer:
     warning: str = ""
     stack: str = ""
     lock: str = ""
+    freeze_fault: str = ""
+    frozen_s: float = 0.0
 
     @property
     def is_active(self) -> bool:
@@ -292,6 +296,7 @@ class TransferItem:
     awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
     image: that of the database which has written the volume, if any. Its snapshots record that.
     live_image, next_image: the image that this database's service has in the Swarm, and that of its next start.
+    is_frozen: a backup freezes its writers for a moment if they change it, and does not stop them.
 
     The other fields are for the volumes of a stack:
 
@@ -331,6 +336,7 @@ class TransferItem:
     image: str = ""
     live_image: str = ""
     next_image: str = ""
+    is_frozen: bool = False
 
     @property
     def loads_in_place(self) -> bool:
@@ -345,6 +351,7 @@ class StackVolumesRequest:
     set_id: the set whose parts a backup saves.
     node: gets the volumes that have no node, or whose node takes no containers.
     source_stack: the other stack whose set a restore reads, if any.
+    may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     """
 
     kind: TransferKind
@@ -361,6 +368,7 @@ class StackVolumesRequest:
     no_save: bool = False
     source_stack: str = ""
     ignore_space: bool = False
+    may_stop: bool = True
 
     @property
     def items(self) -> tuple[TransferItem, ...]:

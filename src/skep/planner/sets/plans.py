@@ -160,7 +160,12 @@ def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
         refusal = f"stack {observed.stack.name} has no volume that a set can hold"
         raise RefusedError("\n".join((refusal, *_outsiders(observed.stack))))
     return [
-        TransferItem(member.volume, is_running=member.while_ == "running", is_dump=bool(member.dumped_by))
+        TransferItem(
+            member.volume,
+            is_running=member.while_ == "running",
+            is_frozen=member.while_ == "frozen",
+            is_dump=bool(member.dumped_by),
+        )
         for member in observed.members_to_save
     ]
 
