@@ -2,6 +2,8 @@
 
 A set's *parts* are snapshots, each of a volume's files or of a dump. A last tiny snapshot, the *seal*, names the parts
 and makes them count. `planner/backups/restic_tags.py` has the format.
+
+A dump is complete in itself. So the dumps of a backup without a seal can still restore their databases.
 """
 
 from collections.abc import Mapping
@@ -66,6 +68,7 @@ class BackupSet:
     missing: the volumes whose parts are no longer in the repository.
     is_readable: false if this version of skep does not understand the seal. It then has no parts.
     into: the stack that a restore is to fill from it, if that is another than its own.
+    dumps_only: it has no seal, and its parts are the dumps that describe themselves. It is no backup of the stack.
     """
 
     id: str
@@ -81,6 +84,7 @@ class BackupSet:
     missing: tuple[str, ...] = ()
     is_readable: bool = True
     into: str = ""
+    dumps_only: bool = False
 
     @property
     def name(self) -> SetName:

@@ -143,6 +143,7 @@ class Backup:
     is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
         which would wait for every lock of the repository.
     image: that of the database which has written the files, if any.
+    manifest: the set of a dump, with that part alone. The dump's tags record it, so that it is usable without a seal.
     """
 
     volume: str
@@ -151,6 +152,7 @@ class Backup:
     dump_of: str = ""
     is_replaced: bool = False
     image: str = ""
+    manifest: BackupSet | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,12 +320,14 @@ class Listing:
 
     sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
     unread: the number of snapshots that restic has left out, because it could not read them.
+    dumps: for each backup without a seal, the dumps that it has saved, oldest first. Their snapshots count as drafts.
     """
 
     snapshots: tuple[Snapshot, ...]
     origin: str = ""
     sets: tuple[BackupSet, ...] = ()
     unread: int = 0
+    dumps: tuple[BackupSet, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

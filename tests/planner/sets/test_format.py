@@ -10,7 +10,7 @@ import pytest
 
 from skep.model.backup_sets import BackupSet, Part, SetReason
 from skep.model.restic import Listing
-from skep.planner.backups.restic_tags import listing_of, seal_tags
+from skep.planner.backups.restic_tags import dump_tags, listing_of, seal_tags
 
 RECORDED = json.loads((Path(__file__).parents[2] / "data/sets/format-1.json").read_text())
 DUMP, FILES, SEAL, TORN = RECORDED
@@ -67,3 +67,31 @@ def test_a_later_or_edited_seal_is_listed_and_does_not_count(old: str, new: str)
 def test_no_other_pass_or_kind_stands_in_for_a_part() -> None:
     assert listing_of([DUMP, SEAL, TORN], "").sets == (replace(SET, missing=("shop_uploads",)),)
     assert retagged(lambda tags: tags.replace("skep.dump", "skep.part")).sets[0].missing == ("shop_data",)
+
+
+DUMP_TAGS = [
+    "skep.time=2023-11-14T22:13:20.500000+00:00",
+    "skep.reason=schedule",
+    "skep.revision=7",
+    "skep.holds=volume=shop_data&node=worker-1&dumped_by=shop_db&volume_bytes=4096&recipe=postgres/1",
+    f"skep.image=service=shop_db&image=postgres:17@sha256:{'a' * 64}",
+    "skep.image=service=shop_web&image=registry.test:5000/web:1",
+]
+DESCRIBED = {**DUMP, "tags": [*DUMP["tags"], *DUMP_TAGS]}
+
+
+def test_a_dump_without_a_seal_is_listed_and_is_no_set() -> None:
+    part = replace(SET.parts[0], recipe="postgres/1")
+    assert dump_tags(replace(SET, parts=(replace(part, snapshot="", size_bytes=0),))) == DUMP_TAGS
+    listing = listing_of([DESCRIBED, DESCRIBED, FILES], "")
+    assert listing.dumps == (replace(SET, parts=(part,), seals=(), dumps_only=True),)
+    assert listing.sets == ()
+
+
+def test_the_tags_of_a_dump_change_nothing_in_a_sealed_set() -> None:
+    assert listing_of([DESCRIBED, FILES, SEAL, TORN], "") == listing_of(RECORDED, "")
+
+
+@pytest.mark.parametrize("entry", [DUMP, {**DESCRIBED, "summary": {}}], ids=["without a manifest", "empty"])
+def test_a_dump_that_cannot_be_loaded_is_not_listed(entry: Any) -> None:
+    assert listing_of([entry], "").dumps == ()

@@ -26,6 +26,7 @@ from skep.planner.backups.restic_tags import (
     STACK_TAG,
     VOLUME_TAG,
     VOLUMES,
+    dump_tags,
     image_tags,
     seal_tags,
     set_tags,
@@ -297,7 +298,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["cat", "config"]
         case restic.Backup(volume, read_all, part_of, dump_of):
             of_set = set_tags(part_of) if part_of else ()
-            tags = own(dump_of or volume, _kind_saved_by(action), *of_set, *image_tags(action.image))
+            of_content = dump_tags(action.manifest) if action.manifest else image_tags(action.image)
+            tags = own(dump_of or volume, _kind_saved_by(action), *of_set, *of_content)
             force = ["--force"] if read_all else []
             return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *force]
         case restic.Seal(backup):

@@ -2,12 +2,13 @@
 
 The backup of a stack is a *set*: a snapshot for each volume, called a *part*, and a last small one, the *seal*. The
 seal's tags are the manifest that names the parts. So the repository alone tells which sets are complete.
+A dump has its own share of the manifest as tags, so that it can be restored even if its set gets no seal.
 
 See docs/reference/backup-format.md. Unknown tags and fields are ignored, so only a change of meaning needs a new
 FORMAT.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlencode
@@ -60,13 +61,29 @@ def seal_tags(backup: BackupSet) -> list[str]:
     return [
         SEAL_TAG,
         *set_tags(backup.name),
+        *_occasion_tags(backup),
+        *(VOLUME_TAG + part.volume for part in backup.parts),
+        *map(_part_tag, backup.parts),
+        *_service_tags(backup),
+    ]
+
+
+def dump_tags(backup: BackupSet) -> list[str]:
+    """The tags with which a dump describes itself. It is the only part of `backup`, and has no snapshot yet."""
+    [part] = backup.parts
+    return [*_occasion_tags(backup), _part_tag(part), *_service_tags(backup)]
+
+
+def _occasion_tags(backup: BackupSet) -> list[str]:
+    return [
         _TIME_TAG + datetime.fromtimestamp(backup.time_s, UTC).isoformat(),
         _REASON_TAG + backup.reason,
         _REVISION_TAG + str(backup.revision),
-        *(VOLUME_TAG + part.volume for part in backup.parts),
-        *map(_part_tag, backup.parts),
-        *(_IMAGE_TAG + _query(service=service, image=image) for service, image in backup.images.items()),
     ]
+
+
+def _service_tags(backup: BackupSet) -> list[str]:
+    return [_IMAGE_TAG + _query(service=service, image=image) for service, image in backup.images.items()]
 
 
 def _part_tag(part: Part) -> str:
@@ -104,11 +121,36 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
     )
     by_name: dict[SetName | None, BackupSet] = {backup.name: backup for backup in sets.values()}
     snapshots = (_as_part_of(by_name.get(snapshot.part_of), snapshot) for snapshot in snapshots)
+    dumps = (_dump_of(entry, snapshot) for entry, snapshot in found if snapshot.part_of not in by_name)
     return Listing(
         tuple(sorted(snapshots, key=lambda snapshot: snapshot.time_s)),
         origin,
         tuple(sorted(sets.values(), key=lambda backup: backup.time_s)),
+        dumps=_joined(filter(None, dumps)),
     )
+
+
+def _dump_of(entry: JsonObject, snapshot: Snapshot) -> BackupSet | None:
+    """The backup that consists of this one dump. None for files, for an empty dump, and for one without a manifest."""
+    name = snapshot.part_of
+    if name is None or snapshot.kind is not SnapshotKind.DUMP or not snapshot.size_bytes:
+        return None
+    bare = BackupSet(name.id, name.stack, 0.0, cluster=snapshot.cluster, origin=snapshot.origin, dumps_only=True)
+    try:
+        backup = _with_manifest(bare, entry, snapshot=snapshot.id, bytes=str(snapshot.size_bytes))
+    except (KeyError, ValueError):
+        return None
+    return backup if all(part.is_dump for part in backup.parts) else None
+
+
+def _joined(dumps: Iterable[BackupSet]) -> tuple[BackupSet, ...]:
+    """Join the dumps of each backup, and put the oldest backup first. A dump that was saved twice counts once."""
+    backups: dict[SetName, BackupSet] = {}
+    for dump in dumps:
+        earlier = backups.get(dump.name, dump)
+        parts = {part.volume: part for part in (*earlier.parts, *dump.parts)}
+        backups[dump.name] = replace(dump, parts=tuple(parts[volume] for volume in sorted(parts)))
+    return tuple(sorted(backups.values(), key=lambda backup: backup.time_s))
 
 
 def _as_part_of(backup: BackupSet | None, snapshot: Snapshot) -> Snapshot:
@@ -138,7 +180,7 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
     sizes = sizes_of(object_at(entry, "summary"))
     cluster, origin = _cluster_and_origin(entry)
     found = Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
-    image = next((fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG)), "")
+    image = next((fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG) if "service" not in fields), "")
     return replace(found, manual_on=_value(entry, MANUAL_TAG), image=writer_of(image, _values(entry, POSTGRES_TAG)))
 
 
@@ -155,9 +197,12 @@ def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet |
         return replace(bare, is_readable=False)
 
 
-def _with_manifest(bare: BackupSet, entry: JsonObject) -> BackupSet:
-    """Add what the seal's tags say. Raises ValueError or KeyError if they are no manifest of this format."""
-    parts = tuple(map(_part, _queries(entry, _HOLDS_TAG)))
+def _with_manifest(bare: BackupSet, entry: JsonObject, **known: str) -> BackupSet:
+    """Add what the entry's tags say. Raises ValueError or KeyError if they are no manifest of this format.
+
+    `known` has the fields of a part that a dump could not know about itself.
+    """
+    parts = tuple(_part(fields | known) for fields in _queries(entry, _HOLDS_TAG))
     if not (_has_known_format(entry) and parts and {part.volume for part in parts} == {*_values(entry, VOLUME_TAG)}):
         raise ValueError("not a manifest of this format")
     return replace(

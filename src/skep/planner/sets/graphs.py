@@ -214,6 +214,7 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
         action = replace(action, is_dump=item.is_dump, no_cache=is_drill)
     elif step.kind is StackStep.SAVE:
         action = restic.Backup(_part_scratch(stored, volume), read_all=True, part_of=name, dump_of=volume)
+        action = replace(action, manifest=_dump_manifest(stored, volume))
     elif step.kind is StackStep.SEAL:
         action = restic.Seal(_manifest(stored))
     else:
@@ -222,6 +223,13 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     # The jobs of one lane never overlap on a node, so each may remove the locks that a killed one has left.
     lane = "" if step.kind is StackStep.FETCH else volume
     return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner)
+
+
+def _dump_manifest(stored: StoredStackTransfer, volume: str) -> BackupSet:
+    """The description of a backup's set with only the dump of this volume, as it is known before that is saved."""
+    backup = _manifest(stored)
+    part = next(part for part in backup.parts if part.volume == volume)
+    return replace(backup, parts=(replace(part, snapshot="", size_bytes=0),))
 
 
 def _manifest(stored: StoredStackTransfer) -> BackupSet:
