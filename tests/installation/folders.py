@@ -1,13 +1,17 @@
 """Installations as `skep init` writes them, without a login."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from skep.installation.folder import Folder
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import ServerFiles
+from skep.model.defaults import OLD_DEFAULTS
+from skep.model.folder import FIRST_FORMAT
 from skep.settings import Settings, load
 from skep.specs.endpoints import SshTarget
 
@@ -19,6 +23,11 @@ def make_folder(home: Path, managers: int = 3, workers: int = 0, email: str | No
     environ = {"HOME": str(home)}
     folder = Scaffold(home / "prod", "prod", email, environ).write(hosts[:managers], hosts[managers:])
     return Secrets.unlock(folder, environ)
+
+
+def make_old(folder: Folder) -> None:
+    """Give the folder the marker of a `skep init` before 0.6."""
+    folder.save_marker(replace(folder.marker, format=FIRST_FORMAT, defaults=OLD_DEFAULTS))
 
 
 def use_home(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,7 +18,7 @@ from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 from tests.cli.shell import run_skep
 from tests.engines.git import commit
-from tests.installation.folders import contents, make_folder, use_home
+from tests.installation.folders import contents, make_folder, make_old, use_home
 from tests.specs.compose.reading import container, web
 
 FILE = "stacks/shop/compose.yaml"
@@ -74,7 +74,7 @@ def test_encryption_keeps_the_values_of_both_readings(
 
 @pytest.mark.parametrize("serial", [0, 1])
 def test_the_format_rises_and_only_an_installed_folder_is_told(secrets: Secrets, serial: int) -> None:
-    assert secrets.folder.marker.format == 1
+    make_old(secrets.folder)
     Path("installation.json").write_bytes(replace(secrets.folder.marker, serial=serial).encode())
     assert ("installation.json" in run_skep("secret", "encrypt-env", "shop").out) == bool(serial)
     assert Folder.open(None).marker.format == 2

@@ -14,6 +14,7 @@ from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
 from skep.installation.marker import find_marker
 from skep.model.build_record import Records
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import STACKS
 from skep.model.spec import StackSpec
@@ -64,6 +65,7 @@ def load_stack(
             stack_folder=home,
             records=partial(_records, home) if home else None,
             env_secret=lambda path: _env_secret(files[0], path),
+            defaults=_defaults(files[0], home),
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
         if unbuilt := unbuilt_faults(stack.builds, "or `skep install`"):
@@ -87,6 +89,12 @@ def _stack_folder(file: str) -> StackFolder | None:
         if folder.parent.name == STACKS and (found := find_marker(root)) and found[0] == root.resolve():
             return StackFolder(str(folder), partial(_entries, found[0]))
     return None
+
+
+def _defaults(file: str, home: StackFolder | None) -> Defaults:
+    """The defaults of the installation that holds this stack file. Standard input is in the working directory."""
+    found = find_marker(Path(home.directory).parent.parent if home else Path(file).parent)
+    return found[1].defaults if found else OLD_DEFAULTS
 
 
 def _records(home: StackFolder) -> Records:

@@ -8,11 +8,12 @@ import os
 import re
 import stat
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from skep.model.defaults import OLD_DEFAULTS, Defaults, defaults_in
 from skep.model.errors import Fault, InvalidError, RefusedError
-from skep.model.folder import FIRST_FORMAT, FORMAT, KIND, MACHINES_FILE, MARKER_FILE
+from skep.model.folder import DEFAULTS_FORMAT, FIRST_FORMAT, FORMAT, KIND, MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.system.files import unreadable
 
@@ -37,6 +38,7 @@ class Marker:
     controller: the servers' controller name, which an adopted server brings along.
     hosts: the `ssh://` logins by address, so that a host is still found once machines.yaml has dropped it.
     format: the oldest format that describes the folder.
+    defaults: those of its stacks. They are stored by name, and the old ones not at all.
     """
 
     id: str
@@ -48,9 +50,18 @@ class Marker:
     controller: str = "skep"
     hosts: Mapping[str, str] = field(default_factory=dict)
     format: int = FIRST_FORMAT
+    defaults: Defaults = OLD_DEFAULTS
+
+    def with_defaults(self, defaults: Defaults) -> "Marker":
+        """The marker with these defaults, and with a format that keeps out a skep that would ignore them."""
+        needed = DEFAULTS_FORMAT if defaults.name else FIRST_FORMAT
+        return replace(self, defaults=defaults, format=max(self.format, needed))
 
     def encode(self) -> bytes:
-        return json.dumps({"kind": KIND, "format": self.format, **asdict(self)}, indent=2).encode() + b"\n"
+        fields = {"kind": KIND, "format": self.format, **asdict(self), "defaults": self.defaults.name}
+        if not self.defaults.name:
+            del fields["defaults"]
+        return json.dumps(fields, indent=2).encode() + b"\n"
 
 
 def find_marker(start: Path) -> tuple[Path, Marker] | None:
@@ -118,7 +129,8 @@ def _marker(fields: dict[str, object], path: Path) -> Marker:
     hosts = fields.get("hosts")
     if wrong or not isinstance(hosts, dict):
         raise damaged(path, ", ".join(sorted(wrong)) or "hosts")
-    return Marker(**texts, serial=numbers["serial"], hosts=hosts, format=numbers["format"])
+    marker = Marker(**texts, serial=numbers["serial"], hosts=hosts, format=numbers["format"], defaults=OLD_DEFAULTS)
+    return marker.with_defaults(defaults_in(fields, str(path)))
 
 
 def damaged(path: Path, fields: str) -> InvalidError:

@@ -15,6 +15,7 @@ from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
 from skep.installation.marker import Marker
 from skep.installation.proxy_stack import PROXY_FILE, email_fault, proxy_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY_BYTES, key_path
+from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault
 from skep.model.folder import MACHINES_FILE, MARKER_FILE, STORE_KEY, SUFFIX
 from skep.model.state import Role
@@ -103,7 +104,7 @@ class Scaffold:
     def write(self, managers: Sequence[NewHost], workers: Sequence[NewHost]) -> Folder:
         """Create the key, the files, and last the marker. Raises RejectedError, and then removes what it created."""
         identity = pyrage.x25519.Identity.generate()
-        marker = Marker(os.urandom(8).hex(), self.name, str(identity.to_public()))
+        marker = Marker(os.urandom(8).hex(), self.name, str(identity.to_public())).with_defaults(NEW_DEFAULTS)
         key = f"# The key of the skep installation {self.name}\n# public key: {marker.recipient}\n{identity}\n"
         files = {name: text.encode() for name, text in self._texts(managers, workers).items()}
         files[_STORE_KEY_FILE] = pyrage.encrypt(os.urandom(STORE_KEY_BYTES).hex().encode(), [identity.to_public()])

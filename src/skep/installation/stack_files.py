@@ -98,6 +98,7 @@ def folder_files(folder: Folder, secrets: Secrets) -> FolderFiles:
         lambda place: [path.name for path in (folder.path / place).iterdir()],
         lambda path: _secret(folder, folder.path / path, secrets),
         secrets.key.digest,
+        folder.marker.defaults,
     )
 
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import StackSpec
 
@@ -65,12 +66,14 @@ class Commit:
     """The installation's folder in a commit. A stack is removed only if neither `stacks` nor `unreadable` names it.
 
     setup: keyed digests of the values in machines.yaml and skep.toml, by these names. Only `skep install` applies them.
+    defaults: those that its marker names. Only `skep install` changes them.
     """
 
     info: CommitInfo
     stacks: Mapping[str, CommitStack]
     unreadable: Mapping[str, tuple[Fault, ...]] = field(default_factory=dict)
     setup: Mapping[str, str] = field(default_factory=dict)
+    defaults: Defaults = OLD_DEFAULTS
 
 
 class CommitRefusedError(InvalidError):

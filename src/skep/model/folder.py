@@ -19,12 +19,15 @@ STORE_KEY = "skep-store-key"
 KIND = "skep-installation"
 """Tells the marker from another program's file of that name."""
 
-FORMAT = 2
+FORMAT = 3
 """The newest format of a folder. Raise it if an older skep would misread it, or drop a new field of the marker."""
 
 FIRST_FORMAT = 1
 ENV_SECRET_FORMAT = 2
 """A folder gets this format with its first encrypted `.env`. An older skep would deploy the variables' defaults."""
+
+DEFAULTS_FORMAT = 3
+"""A folder gets this format with the key `defaults`. An older skep would read its stacks by the old ones."""
 
 
 def env_secret_file(path: str) -> str | None:

@@ -5,6 +5,7 @@ from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
 from skep.model.databases import Database
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.json import JsonObject
 from skep.model.runs import TIMEOUT_S
 
@@ -135,13 +136,17 @@ class StackData:
 
 @dataclass(frozen=True, slots=True)
 class StackContents:
-    """The objects that stack files define, each sorted by name. Anything else that a service refers to is external."""
+    """The objects that stack files define, each sorted by name. Anything else that a service refers to is external.
+
+    defaults: those that the files were read with. They enter no Engine API request and no fingerprint.
+    """
 
     services: tuple[StackService, ...] = ()
     networks: tuple[JsonObject, ...] = ()
     configs: tuple[StackData, ...] = ()
     secrets: tuple[StackData, ...] = ()
     backup: StackPolicy | None = None
+    defaults: Defaults = OLD_DEFAULTS
 
     @property
     def policies(self) -> dict[str, BackupPolicy]:

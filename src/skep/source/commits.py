@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import PurePosixPath
 
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
+from skep.model.defaults import Defaults, defaults_in
 from skep.model.errors import Fault, InvalidError, NotFoundError
 from skep.model.folder import BUILDS_FILE, FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
 from skep.model.user_text import decode, plain
@@ -26,8 +27,8 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
     Raises CommitRefusedError if the folder as a whole is unusable, as when its marker file lacks the ID `installation`.
     """
     try:
-        cluster, key = _identify(tree, installation, age_key)
-        files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest)
+        cluster, key, defaults = _identify(tree, installation, age_key)
+        files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest, defaults)
         found, faults = read_folder(files, cluster, _bugs_as_faults)
     except InvalidError as error:
         raise CommitRefusedError(info, _printable(error.faults)) from error
@@ -40,7 +41,7 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
         if read.spec.name not in faults
     }
     unreadable = {name if name.isprintable() else ascii(name): _printable(faults[name]) for name in faults}
-    return Commit(info, stacks, unreadable, setup_digests(files))
+    return Commit(info, stacks, unreadable, setup_digests(files), defaults)
 
 
 @contextmanager
@@ -56,14 +57,14 @@ def _bugs_as_faults(place: str) -> Iterator[None]:
         raise InvalidError([Fault(f"cannot be read, because of a bug in skep ({bug})", file=place)]) from None
 
 
-def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey]:
-    """Check that the marker file names this installation, and return its name and key. Raises InvalidError."""
+def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey, Defaults]:
+    """Check that the marker names this installation, and return its name, key and defaults. Raises InvalidError."""
     match _marker(tree):
         case {"format": int(number)} if number > FORMAT:
             why = f"has format {number}, and the servers read up to {FORMAT}: run `skep install` with a newer skep"
-        case {"kind": kind, "id": str(found), "name": str(name), "recipient": str(recipient)} if kind == KIND:
+        case {"kind": kind, "id": str(found), "name": str(name), "recipient": str(recipient), **rest} if kind == KIND:
             if found == installation and (key := AgeKey.find(age_key, recipient, name)):
-                return name, key
+                return name, key, defaults_in(rest, MARKER_FILE)
             why = "has the ID or key of another installation. Check `url`, `branch` and `path` in [source]"
         case _:
             why = "is damaged: restore it from an earlier commit. In a merge, take the side with the higher serial"

@@ -43,6 +43,7 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
         Configs=_sorted({data.name: _data(data, with_content) for data in contents.configs}),
         Secrets=_sorted({data.name: _data(data, with_content) for data in contents.secrets}),
         Backup=policy_document(contents.backup) if contents.backup else None,
+        Defaults=contents.defaults.name,
     )
 
 

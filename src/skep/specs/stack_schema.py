@@ -11,6 +11,7 @@ import msgspec
 
 from skep.model.backup_policy import While
 from skep.model.databases import Database
+from skep.model.defaults import DEFAULTS, DefaultsName
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.runs import TIMEOUT_S
@@ -137,6 +138,7 @@ class StackDocument(Properties):
     configs: dict[str, DataPart] = msgspec.field(default_factory=dict)
     secrets: dict[str, DataPart] = msgspec.field(default_factory=dict)
     backup: StackBackupPart | None = None
+    defaults: DefaultsName = ""
 
     def spec(self) -> StackSpec:
         contents = StackContents(
@@ -145,6 +147,7 @@ class StackDocument(Properties):
             configs=tuple(part.data(name) for name, part in sorted(self.configs.items())),
             secrets=tuple(part.data(name) for name, part in sorted(self.secrets.items())),
             backup=self.backup.spec() if self.backup else None,
+            defaults=DEFAULTS[self.defaults],
         )
         return StackSpec(
             self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image

@@ -26,8 +26,8 @@ def contents_hash(text: bytes) -> str:
     """Return a hash that identifies a stored stack, apart from the options of its deploy."""
     stack = json.loads(text)
     parts = [stack.get(part) for part in ("Services", "Networks", "Configs", "Secrets")]
-    if "Backup" in stack:  # added only if present, so that the stored hashes of other stacks stay valid
-        parts.append(stack["Backup"])
+    # These are added only if present, so that the stored hashes of other stacks stay valid.
+    parts += (stack[part] for part in ("Backup", "Defaults") if part in stack)
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
 
 

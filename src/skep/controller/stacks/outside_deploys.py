@@ -101,6 +101,7 @@ def _contents(survey: StackSurvey, last: StackContents, services: Sequence[Stack
         configs=tuple(_data(one) for one in own if one.kind == "config"),
         secrets=tuple(_data(one) for one in own if one.kind == "secret"),
         backup=last.backup,
+        defaults=last.defaults,
     )
 
 

@@ -12,6 +12,7 @@ from hashlib import sha256
 from typing import get_args
 
 from skep.model.backup_policy import (
+    AUTO,
     KEPT_MAX,
     STOP_DEADLINE_S,
     WITHOUT_STOP,
@@ -21,6 +22,7 @@ from skep.model.backup_policy import (
     StackPolicy,
     While,
 )
+from skep.model.defaults import Defaults
 from skep.model.timetable import schedule_fault
 from skep.specs.backup_policy import KEEPS_NOTHING, stack_policy, stop_deadline_s
 from skep.specs.compose import scalars, schedules
@@ -31,7 +33,6 @@ from skep.specs.compose.shapes import (
     Context,
     Preset,
     Section,
-    Shape,
     choice,
     either,
     record,
@@ -49,28 +50,34 @@ class _UsualSchedule(Enum):
     WEEKLY = "5 * * 0"
 
 
-def _short_form(**further: object) -> Shape:
-    """The shape of `backup: NAME`: nightly, 7 daily and 4 weekly, and these `further` keys."""
+def _short_form(node: Node, place: Place, context: Context) -> Preset:
+    """The shape of `backup: NAME`: nightly, 7 daily and 4 weekly."""
+    repository = text(node, place, context)
+    if repository.lower() in ("true", "false"):
+        raise ValueError("must be a mapping, or the name of a repository")
+    keep = Section(place)
+    keep.put("daily", 7, place)
+    keep.put("weekly", 4, place)
+    return Preset(place, "to", to=repository, schedule=_UsualSchedule.NIGHTLY, keep=keep)
 
-    def read(node: Node, place: Place, context: Context) -> Preset:
-        repository = text(node, place, context)
-        if repository.lower() in ("true", "false"):
-            raise ValueError("must be a mapping, or the name of a repository")
-        keep = Section(place)
-        keep.put("daily", 7, place)
-        keep.put("weekly", 4, place)
-        return Preset(place, "to", to=repository, schedule=_UsualSchedule.NIGHTLY, keep=keep, **further)
 
-    return read
+def _short_form_of_stack(node: Node, place: Place, context: Context) -> Preset:
+    """The shape of a stack's `backup: NAME`, which adds backups before releases, and a weekly drill."""
+    backup = _short_form(node, place, context)
+    backup.put("before_release", context.report.defaults.short_form_before_release, place)
+    backup.put("drill", _UsualSchedule.WEEKLY, place)
+    return backup
 
 
 def _before_release(written: str) -> BeforeRelease:
+    if written == AUTO:
+        return AUTO
     if written == WITHOUT_STOP:
         return WITHOUT_STOP
     try:
         return scalars.boolean(written)
     except ValueError:
-        raise ValueError(f"must be true, false or {WITHOUT_STOP}") from None
+        raise ValueError(f"must be true, false, {AUTO} or {WITHOUT_STOP}") from None
 
 
 _KEPT = scalar(lambda written: scalars.integer(written, 0, KEPT_MAX))
@@ -88,10 +95,8 @@ _SCHEDULES = ("schedule", "drill")
 
 _MISPLACED = dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level x-skep.backup"))
 
-BACKUP = either(_short_form(), record(_KEYS | _MISPLACED))
-STACK_BACKUP = either(
-    _short_form(before_release=WITHOUT_STOP, drill=_UsualSchedule.WEEKLY), record(_KEYS | _STACK_KEYS)
-)
+BACKUP = either(_short_form, record(_KEYS | _MISPLACED))
+STACK_BACKUP = either(_short_form_of_stack, record(_KEYS | _STACK_KEYS))
 
 NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: REPOSITORY}` at the top of the file"
 
@@ -126,12 +131,14 @@ def policy_of_stack(namespace: Namespace) -> StackPolicy | None:
         return None
     _check_policy(backup, namespace.report)
     drill = " ".join(backup.get("drill", "").split())
-    return stack_policy(_policy(backup), before_release=backup.get("before_release", False), drill=drill)
+    shared = _policy(backup, namespace.report.defaults)
+    return stack_policy(shared, before_release=backup.get("before_release", False), drill=drill)
 
 
 def policies(keys: set[str], namespace: Namespace) -> tuple[tuple[str, BackupPolicy], ...]:
     """The own policies of the volumes with these keys, by their full names."""
-    return tuple((name, _policy(backup)) for name, backup in _by_name(keys, namespace) if "to" in backup)
+    defaults = namespace.report.defaults
+    return tuple((name, _policy(backup, defaults)) for name, backup in _by_name(keys, namespace) if "to" in backup)
 
 
 def whiles(keys: set[str], namespace: Namespace) -> tuple[tuple[str, While], ...]:
@@ -160,7 +167,7 @@ def check_policies(namespace: Namespace) -> None:
         else:
             _check_policy(backup, report)
         other = first.setdefault(namespace.name(key, volumes[key]), key)
-        if _policy(_backup(volumes, other)) != _policy(backup):
+        if _policy(_backup(volumes, other), report.defaults) != _policy(backup, report.defaults):
             report.error(backup.place, f"differs from that of {other}, which is the same volume")
 
 
@@ -190,13 +197,13 @@ def _check_policy(backup: Section, report: Report) -> None:
         report.error(backup.at("keep"), KEEPS_NOTHING)
 
 
-def _policy(backup: Section) -> BackupPolicy:
+def _policy(backup: Section, defaults: Defaults) -> BackupPolicy:
     schedule = " ".join(backup.get("schedule", "").split())
     return BackupPolicy(
         backup.get("to", ""),
         schedule,
         backup.get("timezone", "") if schedule or "drill" in backup else "",
         Keep(**backup["keep"]) if "keep" in backup else None,
-        backup.get("while") or "stopped",
+        backup.get("while") or defaults.backup_while,
         backup.get("stop_deadline", STOP_DEADLINE_S),
     )

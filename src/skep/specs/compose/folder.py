@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 from skep.model.build_record import Records, decode_records
+from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
@@ -29,12 +30,14 @@ class FolderFiles:
 
     entries: the names in a folder. Raises like `read`.
     digest: a hash with the installation's key.
+    defaults: those that its marker names.
     """
 
     read: Callable[[str], bytes]
     entries: Callable[[str], Collection[str]]
     secret: Callable[[str], bytes | None]
     digest: Callable[[bytes], str]
+    defaults: Defaults
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +107,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
         is_folder=True,
         records=lambda: recorded_builds(files.read),
         stack_folder=StackFolder(f"{_ROOT}/{STACKS}/{name}", lambda path: _entries_inside(files, _inside(path))),
+        defaults=files.defaults,
     )
     stack = read_stack([file], name, host)
     text = request_text(StackSpec(name, stack.contents))

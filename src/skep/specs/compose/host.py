@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from skep.model.build_record import Records
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
@@ -58,6 +59,7 @@ class Host:
     in_installation: whether a command runs in an installation, where users expect skep to decrypt.
     records: returns the builds that the installation has recorded, or raises InvalidError. None ignores `build`.
     stack_folder: set if the stack is one of an installation. Its `./paths` are then no bind mounts (`paths.py`).
+    defaults: those of the installation that holds the files.
     """
 
     read: Callable[[str], bytes]
@@ -70,6 +72,7 @@ class Host:
     records: Callable[[], Records] | None = field(default=None, kw_only=True)
     stack_folder: StackFolder | None = field(default=None, kw_only=True)
     env_secret: Callable[[str], str | None] = lambda path: None
+    defaults: Defaults = field(default=OLD_DEFAULTS, kw_only=True)
 
 
 def absolute(directory: str, path: str) -> str:

@@ -127,6 +127,7 @@ def read_stack(
         is_folder=host.is_folder,
         is_installed=host.stack_folder is not None,
         reads_builds=host.records is not None,
+        defaults=host.defaults,
     )
     if not files:
         report.abort(Place(), "no stack file was given")
@@ -149,6 +150,7 @@ def read_stack(
         objects.data_objects("configs", namespace, sources),
         objects.data_objects("secrets", namespace, sources),
         backups.policy_of_stack(namespace),
+        host.defaults,
     )
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()

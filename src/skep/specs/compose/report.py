@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple, NoReturn, TypeVar
 
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
 from skep.specs.compose.encrypted_values import EncryptedValues
 
@@ -71,6 +72,7 @@ class Report:
     is_folder: as in `Host`. Such a reading has no flags and no environment.
     reads_builds: `build` has an effect, as it does in an installation.
     is_installed: the files are a stack of an installation, even if a command with flags reads them.
+    defaults: as in `Host`.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
     encrypted: the values that no message may quote.
@@ -83,12 +85,14 @@ class Report:
         is_folder: bool = False,
         is_installed: bool = False,
         reads_builds: bool = False,
+        defaults: Defaults = OLD_DEFAULTS,
     ) -> None:
         self.as_compose = as_compose
         self.has_compose_key = False
         self.is_folder = is_folder
         self.is_installed = is_folder or is_installed
         self.reads_builds = reads_builds
+        self.defaults = defaults
         self.occasional: dict[Fault, str] = {}
         self.encrypted = EncryptedValues()
         self._other_reading: Report | None = None

@@ -1,0 +1,46 @@
+"""The old and the new defaults of stacks, with every difference between them.
+
+An upgrade must restart nothing, so an installation opts into new defaults in its marker. The reader of stack files
+takes them from there, and records them in `StackContents` for the server. Code asks for a field, never for the name.
+
+No difference may change the Engine API requests of a file without `x-skep`: a take-over must restart nothing.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Literal
+
+from skep.model.backup_policy import AUTO, WITHOUT_STOP, BeforeRelease, While
+from skep.model.errors import Fault, InvalidError
+
+DefaultsName = Literal["", "0.6"]
+"""The release that has introduced the defaults. The old ones have no name, so they are never written."""
+
+
+@dataclass(frozen=True, slots=True)
+class Defaults:
+    """The behaviour of a stack where its files say nothing.
+
+    backup_while: the `while` of every form of `backup`.
+    short_form_before_release: the `before_release` of a stack's `backup: NAME`.
+    """
+
+    name: DefaultsName
+    backup_while: While
+    short_form_before_release: BeforeRelease
+
+
+OLD_DEFAULTS = Defaults("", backup_while="stopped", short_form_before_release=WITHOUT_STOP)
+NEW_DEFAULTS = Defaults("0.6", backup_while="frozen", short_form_before_release=AUTO)
+
+DEFAULTS: Mapping[str, Defaults] = {defaults.name: defaults for defaults in (OLD_DEFAULTS, NEW_DEFAULTS)}
+"""All defaults, by name."""
+
+
+def defaults_in(marker: Mapping[str, object], file: str) -> Defaults:
+    """The defaults that the JSON of a marker names. Raises InvalidError for unknown ones."""
+    name = marker.get("defaults", OLD_DEFAULTS.name)
+    if isinstance(name, str) and name in DEFAULTS:
+        return DEFAULTS[name]
+    message = f'must be "{NEW_DEFAULTS.name}", with the quotes. If a newer skep has written this file, upgrade skep'
+    raise InvalidError([Fault(message, "defaults", file)])
