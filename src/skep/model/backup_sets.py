@@ -6,7 +6,7 @@ and makes them count. `planner/backups/restic_tags.py` has the format.
 A dump is complete in itself. So the dumps of a backup without a seal can still restore their databases.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from hashlib import sha256
@@ -69,6 +69,7 @@ class BackupSet:
     is_readable: false if this version of skep does not understand the seal. It then has no parts.
     into: the stack that a restore is to fill from it, if that is another than its own.
     dumps_only: it has no seal, and its parts are the dumps that describe themselves. It is no backup of the stack.
+    selected: the short names of the services to which a restore from it is limited, if any.
     """
 
     id: str
@@ -85,6 +86,7 @@ class BackupSet:
     is_readable: bool = True
     into: str = ""
     dumps_only: bool = False
+    selected: tuple[str, ...] = ()
 
     @property
     def name(self) -> SetName:
@@ -93,7 +95,13 @@ class BackupSet:
     @property
     def restore_command(self) -> str:
         """The command that restores a set of this stack, without the options that choose the set."""
-        return restore_command(self.into, self.stack) if self.into else restore_command(self.stack)
+        services = self.selected or (self.dumped_services if self.dumps_only else ())
+        return restore_command(self.into or self.stack, self.stack if self.into else "", services)
+
+    @property
+    def dumped_services(self) -> tuple[str, ...]:
+        """The short names of the services whose dumps it holds."""
+        return tuple(part.dumped_by.removeprefix(f"{self.stack}_") for part in self.parts if part.is_dump)
 
     @property
     def is_whole(self) -> bool:
@@ -112,9 +120,10 @@ class BackupSet:
         return f"the repository has lost its snapshot of {' and '.join(self.missing)}" if self.missing else ""
 
 
-def restore_command(stack: str, source_stack: str = "") -> str:
-    """The command that restores a stack from its own sets, or from those of `source_stack`."""
-    return f"skep stack restore {stack}" + (f" --stack {source_stack}" if source_stack else "")
+def restore_command(stack: str, source_stack: str = "", services: Sequence[str] = ()) -> str:
+    """The command that restores a stack, or only these services, from its own sets or those of `source_stack`."""
+    source = ("--stack", source_stack) if source_stack else ()
+    return " ".join(("skep stack restore", stack, *services, *source))
 
 
 def new_set_id(cluster: str, stack: str, transfer_id: str, created_s: float) -> str:
