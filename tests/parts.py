@@ -47,7 +47,9 @@ PARTS = (
     Part("releases", "Rollouts, rollbacks, images and drift"),
     Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
     Part("runs", "Runs and schedules", "planner/runs"),
-    Part("data", "Pins, backups, restores and moves", "planner/backups contract/test_restic*.py"),
+    Part(
+        "data", "Pins, backups, restores and moves", "planner/backups contract/test_restic*.py contract/test_freezer.py"
+    ),
     Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),

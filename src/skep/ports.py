@@ -37,6 +37,7 @@ from skep.model.engine import (
     Volume,
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.freezes import FreezeOrder, FreezeReport
 from skep.model.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
 from skep.model.json import JsonObject, RawJson
 from skep.model.leadership import Lease
@@ -422,6 +423,19 @@ class HostControl(Protocol):
         """Begin a reboot, unless the host has left this boot or is about to. Only a new `boot_id` shows its success.
 
         RejectedError if the `reboot` of an earlier call has failed. The next call then tries again.
+        """
+
+
+class Freezer(Protocol):
+    """The freezes of backups on the host of an `ssh://` endpoint. RejectedError if the login cannot become root."""
+
+    async def obstacle(self, endpoint: str) -> str:
+        """Why the host can never freeze, or ""."""
+
+    async def run(self, endpoint: str, order: FreezeOrder) -> FreezeReport:
+        """Start the order's action unless it was started before, and wait a moment for its end.
+
+        The action outlives the connection and this server. A clean-up that has failed is started again.
         """
 
 

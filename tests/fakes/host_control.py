@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import RejectedError, UnavailableError
+from skep.model.freezes import FreezeReport
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
 from tests.fakes.host import Host
@@ -34,6 +35,7 @@ class System:
 
     shutdown_s, off_s: the host answers for this long after a reboot has begun, and is then off, for ever if None.
     ports: the reply of each port to other hosts.
+    freeze_faults: the reports of the next freezes.
     """
 
     outcome: Outcome = field(default_factory=Outcome)
@@ -48,17 +50,41 @@ class System:
     needs_reboot_in: str = ""
     rebooting_from: str = ""
     failed_reboot: str = ""
+    has_systemd: bool = True
+    freeze_faults: list[FreezeReport] = field(default_factory=list)
+    freezes: dict = field(default_factory=dict)
 
 
 def boot_id(host: Host) -> str:
     return f"{host.name}-{host.started_s}"
 
 
-class FakeHostControl:
-    """Implements ports.HostControl. `systems` are keyed by the host's name. The kernel's faults strike each change."""
+class FakeLogins:
+    """Root's logins to hosts. `systems` are keyed by the host's name. The kernel's faults strike each change."""
 
     def __init__(self, kernel: Kernel, host_named: Callable[[str], Host | None], systems: Mapping[str, System]) -> None:
         self._kernel, self._host_named, self._systems = kernel, host_named, systems
+
+    async def _log_in(self, endpoint: str) -> tuple[Host, System]:
+        await self._kernel.take(self._kernel.timings.act_s)
+        host = self._host_named(endpoint.removeprefix("ssh://"))
+        if host is None or not host.running or self._kernel.now_s() < host.cut_until_s:
+            raise UnavailableError(f"cannot reach {endpoint}: No route to host")
+        if not self._systems[host.name].has_sudo:
+            raise RejectedError(f"cannot work on {host.name} as root: sudo: a password is required")
+        return host, self._systems[host.name]
+
+    def _may_break(self, chance: float) -> None:
+        if self._kernel.happens(chance):
+            raise UnavailableError("the connection broke")
+
+    def _note(self, act: str, host: Host) -> None:
+        self._kernel.acts[act] += 1
+        self._kernel.changed(f"{act} {host.name}", by_us=True)
+
+
+class FakeHostControl(FakeLogins):
+    """Implements ports.HostControl."""
 
     async def boot(self, endpoint: str) -> HostBoot:
         host, system = await self._log_in(endpoint)
@@ -129,20 +155,3 @@ class FakeHostControl:
             host.halt()
         if system.off_s is not None:
             self._kernel.later(system.off_s, host.boot)
-
-    async def _log_in(self, endpoint: str) -> tuple[Host, System]:
-        await self._kernel.take(self._kernel.timings.act_s)
-        host = self._host_named(endpoint.removeprefix("ssh://"))
-        if host is None or not host.running or self._kernel.now_s() < host.cut_until_s:
-            raise UnavailableError(f"cannot reach {endpoint}: No route to host")
-        if not self._systems[host.name].has_sudo:
-            raise RejectedError(f"cannot work on {host.name} as root: sudo: a password is required")
-        return host, self._systems[host.name]
-
-    def _may_break(self, chance: float) -> None:
-        if self._kernel.happens(chance):
-            raise UnavailableError("the connection broke")
-
-    def _note(self, act: str, host: Host) -> None:
-        self._kernel.acts[act] += 1
-        self._kernel.changed(f"{act} {host.name}", by_us=True)

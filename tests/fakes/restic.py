@@ -113,6 +113,7 @@ class FakeRestic:
     open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that reads every file.
     delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
+    watched: the hosts and volumes of frozen backups. Only a write tears their copy, and not the mere run of a writer.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -123,6 +124,7 @@ class FakeRestic:
         self.holds_s: dict[str, float] = {}
         self.free_bytes: dict[str, int] = defaultdict(lambda: 100 * 2**30)
         self.unreadable: set[str] = set()
+        self.watched: set[tuple[str, str]] = set()
         self.calls: list[tuple[str, list[str]]] = []
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.numbers = count(1)
@@ -342,6 +344,7 @@ class _Job:
         if not force and parents and parents[-1].stamp == content.stamp:
             content = parents[-1]
         is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force)
+        is_shared &= (self.host.name, self.volume) not in self.restic.watched
         is_partial = self.volume in self.restic.unreadable
         content = replace(content, torn=content.torn or is_shared or is_partial or self._content() != before)
         tags = self._tags()

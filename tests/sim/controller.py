@@ -36,7 +36,15 @@ from tests.fakes.kernel import Faults
 from tests.fakes.senders import FakeSenders
 from tests.fakes.source import FakeSource
 from tests.fakes.url_probes import FakeUrlProbes
-from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_host_control, gated_instances
+from tests.sim.faults import (
+    Gate,
+    GatedClock,
+    GatedEngines,
+    GatedStore,
+    gated_freezer,
+    gated_host_control,
+    gated_instances,
+)
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
 
@@ -158,6 +166,7 @@ class Simulation:
             shared_volumes=self.shared_volumes,
             logins=self.logins,
             host_control=gated_host_control(self.world, self.systems, gate),
+            freezer=gated_freezer(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
             ask_server=self.ask_server,
             source=self.git,

@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary
 from skep.ports import Versioned
 from skep.store.memory import MemoryStore
 from tests.fakes.engine import FakeEngine, FakeEngines
+from tests.fakes.freezer import FakeFreezer
 from tests.fakes.host_control import FakeHostControl, System
 from tests.fakes.instances import SimInstances
 from tests.sim.container_hosts import AloneEngine
@@ -174,6 +175,7 @@ _Instances = _gated(
     SimInstances, acts="provision boot destroy start load_images", reads="describe outdated_images endpoint"
 )
 _HostControl = _gated(FakeHostControl, acts="start forget reboot", reads="boot engine_versions try_ports command")
+_Freezer = _gated(FakeFreezer, acts="run", reads="obstacle")
 
 
 class GatedEngines(FakeEngines):
@@ -191,6 +193,12 @@ def gated_instances(world: World, gate: Gate) -> SimInstances:
     instances = _Instances(world.instances._machines)
     instances.gate = gate
     return cast(SimInstances, instances)
+
+
+def gated_freezer(world: World, systems: Mapping[str, System], gate: Gate) -> FakeFreezer:
+    freezer = _Freezer(world.restic, world.host, systems)
+    freezer.gate = gate
+    return cast(FakeFreezer, freezer)
 
 
 def gated_host_control(world: World, systems: Mapping[str, System], gate: Gate) -> FakeHostControl:

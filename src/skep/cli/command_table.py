@@ -439,7 +439,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     source = _repository_option("--from", "--to", default="those of the volume's policy and last backup")
     during = click.Option(
         ["--while", "during"],
-        type=click.Choice(("stopped", "running")),
+        type=click.Choice(("frozen", "stopped", "running")),
         help="State of the volume's writers. [default: as in its policy, or stopped]",
     )
     at = _at_option("snapshot")

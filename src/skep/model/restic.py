@@ -137,13 +137,16 @@ class Lock:
 class Backup:
     """Save a draft. Ends with its `Snapshot`.
 
-    read_all: read every file, whatever its times say. Only such a draft may be confirmed or sealed.
+    read_all: read every file, whatever its times say. A draft may be confirmed or sealed only with this, or `draft`.
     part_of: the draft belongs to this set, and needs neither `Confirm` nor `Discard`.
     dump_of: in a set, `volume` is a scratch volume with the dump that stands for this one.
     is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
         which would wait for every lock of the repository.
     image: that of the database which has written the files, if any.
     manifest: the set of a dump, with that part alone. The dump's tags record it, so that it is usable without a seal.
+    staged: the scratch volume with a staged copy of `volume`, which is read in its place.
+    draft: the snapshot that has read all files before they were staged. Their ctimes have changed since, so a file is
+        read again only if its inode, size or mtime differs.
     """
 
     volume: str
@@ -153,6 +156,8 @@ class Backup:
     is_replaced: bool = False
     image: str = ""
     manifest: BackupSet | None = None
+    staged: str = ""
+    draft: str = ""
 
 
 @dataclass(frozen=True, slots=True)

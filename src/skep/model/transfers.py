@@ -59,6 +59,16 @@ class TransferStep(StrEnum):
     """Copy to the repository while the services run."""
     FIRST_RESTORE = "first-restore"
     """Copy to the target while the services run."""
+    WATCH = "watch"
+    """Have the hosts notice changes of the frozen volumes."""
+    DRAFT = "draft"
+    """Copy every file of these volumes while the services run."""
+    FREEZE = "freeze"
+    """Freeze the writers of the volumes that have changed, and stage copies on their disks."""
+    STAGED_BACKUP = "staged-backup"
+    """Take snapshots of the staged copies."""
+    COMPARE = "compare"
+    """Check that the staged copies have not changed meanwhile."""
     WAIT = "wait"
     """Wait for the runs, jobs and releases that a stop would interrupt."""
     STOP = "stop"
@@ -257,6 +267,7 @@ class TransferRecord:
     last_good: the newest backup that succeeded. It outlasts the list. If its repository is gone, it is `lost_backup`.
     damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
     excused_s: the latest due time at which the volume had no data, because its service waited for a restore.
+    unfrozen_due_s: the due time of the last scheduled backup that stopped the writers because it could not freeze them.
     """
 
     cluster: str
@@ -269,6 +280,7 @@ class TransferRecord:
     damage: str = ""
     lost_backup: Transfer | None = None
     excused_s: float = 0.0
+    unfrozen_due_s: float = 0.0
 
     @property
     def active(self) -> Transfer | None:
@@ -297,10 +309,11 @@ class TransferItem:
     image: that of the database which has written the volume, if any. Its snapshots record that.
     live_image, next_image: the image that this database's service has in the Swarm, and that of its next start.
     is_frozen: a backup freezes its writers for a moment if they change it, and does not stop them.
+    is_staged: the present attempt of that backup has staged a copy of it.
+    is_running: a backup copies it while its writers run.
 
     The other fields are for the volumes of a stack:
 
-    is_running: a backup copies it while its writers run.
     target_id, target: the node that gets it. In a request, a name without an ID is only a preference.
     is_new: that node has no such volume.
     is_dump: its data comes from a dump, by way of the volume `scratch` on that node, or else is loaded in place.
@@ -337,6 +350,12 @@ class TransferItem:
     live_image: str = ""
     next_image: str = ""
     is_frozen: bool = False
+    is_staged: bool = False
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether its writers stop for the copy that counts."""
+        return not (self.is_running or self.is_frozen)
 
     @property
     def loads_in_place(self) -> bool:
@@ -456,6 +475,12 @@ class StoredTransfer:
     marks: read as `task_ids`. They have nothing to do with the marks of copies.
     term: that of the leader which saw the services stop.
 
+    For a backup `while: frozen`:
+
+    attempt: the number of its attempts so far.
+    staged_on: the IDs of the nodes that may have its staged copies, until these are removed.
+    may_stop: it stops the writers if it cannot freeze them.
+
     For the volumes of a stack:
 
     set_id: the set that it saves or restores. `source_stack` is set if that is another stack's.
@@ -491,6 +516,14 @@ class StoredTransfer:
     is_loaded: bool = False
     is_outdated: bool = False
     source_stack: str = ""
+    attempt: int = 0
+    staged_on: tuple[str, ...] = ()
+    may_stop: bool = True
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether it is active, or has jobs or staged copies left to remove."""
+        return self.transfer.is_active or bool(self.spent or self.staged_on)
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -572,6 +605,7 @@ class StoredTransfers:
     search: BackupSearch | None = None
     excused_s: float = 0.0
     dependants: tuple[str, ...] = ()
+    unfrozen_due_s: float = 0.0
 
     def named(self, id: str) -> StoredTransfer | None:
         """The transfer with this ID, if it is still kept."""

@@ -42,6 +42,7 @@ from skep.system.folders import home_or_root, plugins_folder
 from skep.system.http_client import UrlFetch
 from skep.system.logs import log
 from skep.system.ssh.connections import Ssh, SshLogins
+from skep.system.ssh.freezer import SshFreezer
 from skep.system.ssh.host_control import SshHostControl
 from skep.system.ssh.keys import MachineKeys
 from skep.system.url_probes import HttpProbes
@@ -197,6 +198,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
         host_control=SshHostControl(ssh),
+        freezer=SshFreezer(ssh),
         log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,
         ask_server=access.ask_server,

@@ -117,7 +117,12 @@ SUCCESSES = {
         {"snapshot": "confirm", "snapshot_s": 50, "size_bytes": 7, "is_confirmed": True, "fill": ""},
     ),
     "scheduled backup while running": (
-        at("backup", "queued", due_s=1, steps=steps.steps_of(TransferKind.BACKUP, stops=False)),
+        at(
+            "backup",
+            "queued",
+            due_s=1,
+            steps=steps.steps_of(TransferKind.BACKUP, item=TransferItem("", is_running=True)),
+        ),
         [
             ("running", "A", restic.Backup("data", read_all=True)),
             ("running", "A", restic.Confirm("data", "backup")),

@@ -16,8 +16,8 @@ from skep.model.sizes import size_text
 def backup(client: Client, name: str, during: str | None, **options: Any) -> None:
     """Back a volume up now.
 
-    skep copies the data while its services run, stops them, copies the changes, and starts them again. With `--while
-    running` it stops nothing, so files that change meanwhile may not fit together.
+    skep copies the data while its services run, and then the changes. For those, `--while frozen` freezes the writers
+    for a moment, and `--while stopped` stops them. With `--while running`, changing files may not fit together.
 
     \b
     Examples:

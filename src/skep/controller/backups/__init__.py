@@ -7,11 +7,11 @@ services or containers that run restic on the volume's node. A *pin* keeps a ser
 1. `transfers.py` plans a request, and stores its transfer. `stack_volumes.py` does that for all volumes of a stack.
 2. `driver.py` then observes, stores the next state, and only then acts. Read it first. It sees the cluster through
    `cluster_volumes.py`, prepares a stop with `stop_checks.py`, and runs jobs through `restic_jobs.py`, at the pace of
-   `job_work.py`.
+   `job_work.py`. `node_freezes.py` has hosts freeze the writers of a backup that needs no stop.
 3. The driver stops no service itself. `guard.py` makes a workload's own reconcile keep it stopped while a transfer asks
    for that, and ends the stop at its deadline even if the driver is stuck.
 
-A backup counts only if its writers were seen stopped throughout, unless it is taken `while: running`. A restore saves
+A backup counts only if its writers were seen stopped or frozen, unless it is taken `while: running`. A restore saves
 the data that it overwrites, and a move never writes its source. All three survive a crash, because a job is stored
 before it is created, and a job that writes is forgotten only once its end is certain. If the store itself goes back in
 time, `marks.py` corrects it from the cluster before any service may start on a half-written copy.

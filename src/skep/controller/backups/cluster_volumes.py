@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.marks import Marks
+from skep.controller.backups.node_freezes import NodeFreezes
 from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -84,6 +85,7 @@ class ClusterVolumes:
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
     stops: StopChecks
+    freezes: NodeFreezes
 
     # --- Requests
 

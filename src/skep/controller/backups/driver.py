@@ -32,6 +32,9 @@ from skep.system.logs import log
 OBSERVE_S = 2.0
 """While a job runs, its volume's users are observed this often."""
 
+CLEAN_UP_S = 86_400.0
+"""How long after its end a backup tries to remove its staged copies from a host that does not respond."""
+
 
 @dataclass(slots=True)
 class _Work(JobWork[StoredTransfer]):
@@ -105,9 +108,10 @@ class TransferDriver:
         """Take one turn. Returns the pause until the next one, or None if nothing is left to do."""
         transfer = work.stored.transfer
         stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
-        if stored is None or not (stored.transfer.is_active or stored.spent):
+        if stored is None or not stored.is_unfinished:
             return None
-        work.begin_turn(stored, (stored.transfer.step, stored.transfer.state, stored.serial, stored.jobs))
+        stage = (stored.transfer.step, stored.transfer.state, stored.attempt, stored.serial, stored.jobs)
+        work.begin_turn(stored, stage)
         async with asyncio.timeout(steps.STALL_S):
             await self._turn(stored, work)
         return work.pause_s()
@@ -130,6 +134,7 @@ class TransferDriver:
             return
         if not has_steps_left:
             stored = await self._remove_spent_jobs(stored, work)
+            stored = await self._remove_staged_copies(stored)
         if not transfer.is_active:
             return
         # The cluster and the store must both know that a copy is partial before a job writes it.
@@ -162,7 +167,7 @@ class TransferDriver:
         return transfer.cluster in await self._cluster_volumes.clusters.names()
 
     async def _observe(self, stored: StoredTransfer, work: _Work) -> TransferFacts:
-        """Observe the jobs, and after them the cluster. `_completed` adds the other facts.
+        """Observe the jobs and the hosts, and after them the cluster. `_completed` adds the other facts.
 
         The cluster is read less often while all jobs run, but always after one has ended, if the step depends on it.
         """
@@ -174,8 +179,9 @@ class TransferDriver:
         all_jobs_run = bool(jobs) and all(state and not state.outcome for state in jobs.values())
         if not steps.needs_observation(stored) or (all_jobs_run and work.since(work.observed_s) < OBSERVE_S):
             return TransferFacts(0.0, jobs=jobs)
+        reports = await self._cluster_volumes.freezes.run(stored)  # the one call both starts and observes
         work.observed_s = self._clock.monotonic_s()
-        return TransferFacts(0.0, jobs=jobs, observed=await self._cluster_volumes.observe(stored))
+        return TransferFacts(0.0, jobs=jobs, reports=reports, observed=await self._cluster_volumes.observe(stored))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Add the facts that need no call: the time, the term, and the other transfers as they are right now."""
@@ -229,6 +235,15 @@ class TransferDriver:
             self._tasks.wake(_key(transfer))
         elif transfer.step is TransferStep.CONSTRAIN:  # a constraint needs its label first
             await self._cluster_volumes.constrain(transfer.cluster, transfer.volumes)
+
+    async def _remove_staged_copies(self, stored: StoredTransfer) -> StoredTransfer:
+        """Clean up the hosts of a frozen backup, and store which are left. The next backup removes what stays."""
+        if not stored.staged_on:
+            return stored
+        transfer = stored.transfer
+        is_given_up = self._clock.wall_s() - transfer.ended_s > CLEAN_UP_S or not await self._has_cluster(transfer)
+        left = () if is_given_up else await self._cluster_volumes.freezes.clean(stored)
+        return await self._records.change_transfer(transfer, lambda now: replace(now, staged_on=left)) or stored
 
     # --- Spent jobs: those that have ended or were given up
 

@@ -71,7 +71,7 @@ class StackVolumes:
         return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*mount_notes, *notes]), stored.items, free)
 
     async def _routed(self, request: StackVolumesRequest) -> tuple[StackVolumesRequest, list[str]]:
-        """Give the request's items their nodes. Also returns a note on each volume that a backup leaves out."""
+        """Give the request's items their nodes. Also returns notes on what a backup leaves out, or cannot freeze."""
         cluster = request.cluster
         volumes = [item.volume for item in request.items]
         await self._cluster_volumes.marks.recall(cluster)
@@ -92,7 +92,9 @@ class StackVolumes:
             refusals = [why for item in items for why in plans.source_refusals(survey, item.volume, request.stack)]
         if refusals or not items:
             raise RefusedError("\n".join(refusals) or f"no volume of stack {request.stack} has data yet")
-        return request.with_items(items), [f"volume {name} is left out: no service has used it" for name in unused]
+        items, notes = await self._cluster_volumes.freezes.plan(cluster, items)
+        notes += (f"volume {name} is left out: no service has used it" for name in unused)
+        return request.with_items(items), notes
 
     def _records_of(self, request: StackVolumesRequest) -> dict[str, TransferRecord]:
         return {item.volume: self.records.of(request.cluster, item.volume) for item in request.items}
@@ -104,7 +106,7 @@ class StackVolumes:
         cluster = stored.transfer.cluster
         last_s = stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))
         if not last_s:
-            spaces = await self._measure(cluster, [item for item in stored.items if not item.is_running])
+            spaces = await self._measure(cluster, [item for item in stored.items if item.is_stopped])
             sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
             stored = stored.with_items(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items)
         return [*stack_volumes.stop_notes(stored.items, stored.stop_s, services, last_s)]

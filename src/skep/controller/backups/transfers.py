@@ -93,7 +93,8 @@ class Transfers:
         repository = plans.repository_for(request, policy, self._jobs.repositories)
         records = {item.volume: self.records.of(cluster, item.volume) for item in route.items}
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
-        stored = plans.new_transfer(bare, request, route, policy, records)
+        items, notes = await self._cluster_volumes.freezes.plan(cluster, plans.with_while(request, route, policy))
+        stored = plans.new_transfer(bare, request, replace(route, items=items), policy, records)
         if active := self._rival(stored.transfer):
             raise RefusedError(plans.busy_refusal(active))
         observed = await self._cluster_volumes.observe(stored)
@@ -106,7 +107,6 @@ class Transfers:
             raise RefusedError("\n".join(refusals))
         stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
         stored = plans.with_constraints_first(stored, observed)
-        notes: list[str] = []
         if request.kind is TransferKind.RESTORE:
             stored, notes = await self._probe_restore(stored, request, observed)
         elif request.kind is TransferKind.MOVE and probe:

@@ -6,6 +6,7 @@ from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.driver import TransferDriver
 from skep.controller.backups.mount_watch import MountWatch
+from skep.controller.backups.node_freezes import NodeFreezes
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.repository_health import RepositoryHealth
@@ -49,6 +50,7 @@ class BackupFeature(Feature):
             core.node_engines.if_known,
             core.marks,
             StopChecks(core.mounts, core.previous_logs.save),
+            NodeFreezes(world.clusters, core.node_engines.login_of, world.freezer),
         )
         self.cluster_volumes = cluster_volumes
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)

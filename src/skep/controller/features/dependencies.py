@@ -26,6 +26,7 @@ from skep.ports import (
     Clock,
     Engines,
     Fence,
+    Freezer,
     HostControl,
     InstancePlugin,
     LogFiles,
@@ -133,6 +134,7 @@ class Dependencies:
     logins: without them, only instance plugins that know endpoints can form a Swarm.
     shared_volumes: the clusters whose volumes lie on a shared file system, and need no pins.
     host_control: without it, no host can be maintained.
+    freezer: without it, a backup `while: frozen` stops its writers.
     log_files: without them, a stop saves no output.
     """
 
@@ -155,6 +157,7 @@ class Dependencies:
     senders: Senders = field(default_factory=_NoSenders)
     url_probes: UrlProbes = field(default_factory=_NoUrlProbes)
     host_control: HostControl | None = None
+    freezer: Freezer | None = None
     log_files: LogFiles | None = None
     ask_server: AskServer = no_other_server
     source: Source | None = None

@@ -58,7 +58,7 @@ class TransferRecords:
         """Keep the index of `open` up to date after a document has changed, and tell the listeners."""
         cluster, _, volume = name.rpartition("/")
         document = self.document(cluster, volume)
-        if document.damage or any(stored.transfer.is_active or stored.spent for stored in document.transfers):
+        if document.damage or any(stored.is_unfinished for stored in document.transfers):
             self._open[name] = document
         else:
             self._open.pop(name, None)
@@ -113,13 +113,8 @@ class TransferRecords:
         return [document for document in self._open.values() if cluster in ("", document.cluster)]
 
     def unfinished(self) -> list[StoredTransfer]:
-        """The transfers that are active, or have jobs left."""
-        return [
-            stored
-            for document in self._open.values()
-            for stored in document.transfers
-            if stored.transfer.is_active or stored.spent
-        ]
+        """The transfers that are active, or have jobs or staged copies left."""
+        return [stored for document in self._open.values() for stored in document.transfers if stored.is_unfinished]
 
     def _active(self, cluster: str) -> Iterator[Transfer]:
         transfers = (stored.transfer for document in self.open(cluster) for stored in document.transfers)
@@ -153,6 +148,7 @@ class TransferRecords:
             "" if is_written else document.damage,
             lost_backup=document.last_good if document.lost_with else None,
             excused_s=document.excused_s,
+            unfrozen_due_s=document.unfrozen_due_s,
         )
 
     def all(self) -> list[TransferRecord]:

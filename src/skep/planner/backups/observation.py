@@ -113,11 +113,13 @@ def stopped_services(stored: StoredTransfer, observed: TransferObservation) -> t
 def guarded_volumes(stored: StoredTransfer) -> tuple[str, ...]:
     """The volumes whose users the transfer watches now.
 
-    That is all of them, except in the backup of a stack. That copies the volumes that need a stop first, and those
-    with `while: running` once the services have started again.
+    That is all of them, except in the backup of a stack. That copies the volumes that need a stop first, then the
+    frozen ones, and then those with `while: running`.
     """
     if not (stored.transfer.stack and stored.transfer.kind is TransferKind.BACKUP):
         return stored.transfer.volumes
     if will_start(stored):
-        return tuple(item.volume for item in stored.items if not item.is_running)
+        return tuple(item.volume for item in stored.items if item.is_stopped)
+    if TransferStep.COMPARE in stored.remaining_steps:
+        return tuple(item.volume for item in stored.items if item.is_frozen)
     return tuple(item.volume for item in stored.items if item.is_running)

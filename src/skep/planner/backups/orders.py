@@ -6,10 +6,13 @@ from dataclasses import replace
 from skep.model import restic
 from skep.model.backup_policy import utc_day
 from skep.model.backup_sets import SetName
+from skep.model.freezes import staged_name
 from skep.model.restic import Order, SnapshotKind
 from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 
-BACKUPS = frozenset({TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.BACKUP})
+BACKUPS = frozenset(
+    {TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.BACKUP, TransferStep.DRAFT, TransferStep.STAGED_BACKUP}
+)
 """The steps that take a snapshot. Their jobs share the repository's lock."""
 RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, TransferStep.UNDO})
 """The steps that write to a volume."""
@@ -19,12 +22,18 @@ ON_REPOSITORY = EXCLUSIVE | {TransferStep.LOCK}
 """The steps whose jobs mount no volume of the transfer. They run one at a time, and any node can run them."""
 
 
+def owner_of(stored: StoredTransfer) -> str:
+    """The ID in the names of the transfer's jobs and staged copies. Unlike its own ID, this never comes again."""
+    transfer = stored.transfer
+    identity = (transfer.cluster, transfer.volume, transfer.id, transfer.created_s)
+    return hashlib.sha256(repr(identity).encode()).hexdigest()[:10]
+
+
 def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJob:
     """The job of the present step for one volume. The transfer's identity and `serial` make its name unique."""
     transfer = stored.transfer
     step = transfer.step
-    digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
-    name = f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}"
+    name = f"skep-{transfer.kind}-{owner_of(stored)}-{serial}"
     uses_saved_data = step in (TransferStep.READ_BACK, TransferStep.KEEP, TransferStep.UNDO)
     return StoredJob(name, step, item.volume, _job_node(stored, item), item.saved if uses_saved_data else item.snapshot)
 
@@ -65,12 +74,15 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
 
 
 def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Action:
-    """The action of a job's step. Only a first pass may trust the times of files: every other one reads them all."""
+    """The action of a job's step. Only a first pass, and that of a staged copy, may trust the times of files."""
     transfer = stored.transfer
     volume = job.volume
     step = job.step
     action: restic.Action
-    if step in BACKUPS:
+    if step is TransferStep.STAGED_BACKUP:
+        action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored), image=item.image)
+        action = replace(action, staged=staged_name(owner_of(stored), volume), draft=job.snapshot)
+    elif step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
         action = replace(action, image=item.image)

@@ -51,6 +51,7 @@ from skep.model.volumes import (
     volumes_on,
     without_pins,
 )
+from skep.planner.backups import freezes
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.database_files import with_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
@@ -387,6 +388,18 @@ def bare_transfer(request: TransferRequest, cluster: str, repository: str, now_s
     )
 
 
+def with_while(request: TransferRequest, route: TransferRoute, policy: BackupPolicy | None) -> Sequence[TransferItem]:
+    """The route's items, with the state of their writers during a backup.
+
+    A plain Engine calls a frozen container unhealthy, so that it would be replaced. It gets a stop instead.
+    """
+    if request.kind is not BACKUP:
+        return route.items
+    during = request.during or (policy.while_ if policy else "stopped")
+    is_frozen = during == "frozen" and route.on_swarm
+    return [replace(item, is_running=during == "running", is_frozen=is_frozen) for item in route.items]
+
+
 def new_transfer(
     bare: Transfer,
     request: TransferRequest,
@@ -396,8 +409,6 @@ def new_transfer(
 ) -> StoredTransfer:
     """Build the first state of a transfer from its route. `records` has the record of each volume of the route."""
     first = route.items[0]
-    during = request.during or (policy.while_ if policy else "stopped")
-    stops = request.kind is not BACKUP or during == "stopped"
     transfer = replace(
         bare,
         volumes=tuple(item.volume for item in route.items),
@@ -413,9 +424,10 @@ def new_transfer(
         replace(transfer, message=describe_step(transfer)),
         tuple(items),
         route.on_swarm,
-        steps_of(request.kind, stops=stops, saves=not request.no_save),
+        steps_of(request.kind, item=first, saves=not request.no_save),
         since_s=bare.created_s,
         stop_s=policy.stop_deadline_s if policy else STOP_DEADLINE_S,
+        may_stop=freezes.may_stop(request.due_s, records[first.volume].unfrozen_due_s),
     )
 
 
@@ -720,6 +732,8 @@ def _step_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
     transfer = stored.transfer
     if transfer.kind is RESTORE:
         yield from _restore_lines(stored, services)
+    elif stored.items[0].is_frozen:
+        yield from freezes.plan_lines(stored)
     else:
         yield from _copy_lines(stored, services)
     if stored.on_swarm and transfer.target_id not in ("", transfer.source_id):
@@ -801,7 +815,7 @@ def _notes(stored: StoredTransfer, observed: TransferObservation) -> Iterator[st
     transfer = stored.transfer
     will_stop = TransferStep.STOP in stored.steps
     writers = [user.name for user in observed.users if user.is_up]
-    if writers and not will_stop and not transfer.stack:
+    if writers and not transfer.stack and stored.items[0].is_running:
         yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
     if busy := [user.name for user in observed.users if user.is_busy]:
         yield f"it first waits until {listing(busy)} has ended"

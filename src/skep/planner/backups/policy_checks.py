@@ -26,12 +26,14 @@ class ClusterFacts:
     engines: the number of its plain Engines, or 0 for a Swarm.
     sites: where the request's volumes are, as far as that is known.
     refusal: why it has no backups at all, if so.
+    can_freeze: skep reaches its nodes by SSH, so a backup `while: frozen` needs no stop.
     """
 
     specs: Sequence[WorkloadSpec]
     engines: int
     sites: Mapping[str, VolumeSite]
     refusal: str = ""
+    can_freeze: bool = True
 
     @property
     def pins(self) -> dict[str, Pin]:

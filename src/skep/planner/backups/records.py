@@ -32,13 +32,13 @@ KEPT = 10
 
 
 def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTransfers:
-    """Add a transfer, and drop those beyond the newest KEPT of their category, unless they have jobs left to remove."""
+    """Add a transfer, and drop those beyond the newest KEPT of their category, unless they are unfinished."""
     counts: Counter[object] = Counter()
     kept = []
     for stored in (new, *document.transfers):
         category = (stored.transfer.kind, stored.transfer.state, stored.transfer.stack)
         counts[category] += 1
-        if counts[category] <= KEPT or stored.spent:
+        if counts[category] <= KEPT or stored.is_unfinished:
             kept.append(stored)
     return replace(document, transfers=tuple(kept), last_due_s=max(document.last_due_s, new.transfer.due_s))
 
@@ -49,6 +49,8 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
     The driver stores it before it acts on that state, so the damage is on record before a job writes.
     """
     document = _with_copy_state(stored, item, document)
+    if stored.transfer.freeze_fault and stored.is_halted and stored.transfer.due_s:
+        document = replace(document, unfrozen_due_s=stored.transfer.due_s)
     if stored.transfer.step is TransferStep.DONE:
         document = _with_result(stored.transfer, item, document)
     return document
@@ -240,7 +242,7 @@ def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTra
             is_stopped = stored.is_halted or spec.name in stored.queued
             # The transfer waits for the runs that came before its WAIT, so only later ones may wait for it.
             came_later = step is TransferStep.WAIT and created_s > stored.since_s
-            if is_stopped or step is TransferStep.BACKUP or came_later:
+            if is_stopped or step in (TransferStep.BACKUP, TransferStep.FREEZE) or came_later:
                 return f"waiting for {subject_of(stored.transfer)}"
         if keeps_stopped(document, spec):
             return f"waiting until volume {document.volume} is completely restored"

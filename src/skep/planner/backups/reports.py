@@ -35,6 +35,11 @@ _STEPS = {
     TransferStep.KEEP: "confirming the snapshot of the present data",
     TransferStep.FIRST_BACKUP: "copying to {repository} before the stop",
     TransferStep.FIRST_RESTORE: "copying to {target} before the stop",
+    TransferStep.WATCH: "watching for changes on {source}",
+    TransferStep.DRAFT: "copying to {repository} while the services run",
+    TransferStep.FREEZE: "freezing the writers of changed files for a moment",
+    TransferStep.STAGED_BACKUP: "copying the changes to {repository}",
+    TransferStep.COMPARE: "checking that the copy is consistent",
     TransferStep.WAIT: "looking for runs and releases",
     TransferStep.STOP: "stopping {services}",
     TransferStep.BACKUP: "copying to {repository}",
@@ -135,6 +140,8 @@ def end_event(transfer: Transfer) -> tuple[str, str]:
     facts = [transfer.error or transfer.message]
     if state is TransferState.SUCCEEDED:
         facts = [size_text(transfer.size_bytes or 0)]
+        if transfer.frozen_s:
+            facts.append(f"its writers were frozen for {duration_text(round(transfer.frozen_s, 2))}")
         if transfer.outage_s:
             facts.append(f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}")
     verb = f"has {state}" if state in (TransferState.SUCCEEDED, TransferState.FAILED) else f"was {state}"

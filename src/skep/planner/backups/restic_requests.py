@@ -242,7 +242,7 @@ def read_volume(action: restic.Action) -> tuple[str, str] | None:
     """The volume that a job reads and must not create, and its path."""
     match action:
         case restic.Backup(volume, dump_of=dump_of):
-            return volume, path_of(dump_of or volume, is_dump=bool(dump_of))
+            return action.staged or volume, path_of(dump_of or volume, is_dump=bool(dump_of))
         case restic.Measure(volume):
             return volume, path_of(volume)
         case restic.CopyVolume(source=source):
@@ -301,7 +301,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             of_content = dump_tags(action.manifest) if action.manifest else image_tags(action.image)
             tags = own(dump_of or volume, _kind_saved_by(action), *of_set, *of_content)
             force = ["--force"] if read_all else []
-            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *force]
+            parent = ["--ignore-ctime", f"--parent={action.draft}"] if action.draft else []
+            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *force, *parent]
         case restic.Seal(backup):
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]

@@ -83,10 +83,15 @@ def unmanaged_refusal(observed: TransferObservation) -> str:
 
 def stop_obstacle(stored: StoredTransfer, observed: TransferObservation) -> str:
     """Why the copy cannot succeed, or "". There is then no point in stopping the services, or keeping them stopped."""
+    return node_obstacle(stored, observed) or unmanaged_refusal(observed)
+
+
+def node_obstacle(stored: StoredTransfer, observed: TransferObservation) -> str:
+    """Why the nodes of the plan can no longer make the copy, or ""."""
     for id, name in watched_nodes(stored).items():
         if trouble := node_trouble(observed, id, name):
             return trouble
-    return _placement_change(stored, observed) or unmanaged_refusal(observed)
+    return _placement_change(stored, observed)
 
 
 def _placement_change(stored: StoredTransfer, observed: TransferObservation) -> str:

@@ -24,7 +24,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import plans
+from skep.planner.backups import freezes, plans
 from skep.planner.backups.database_files import with_images
 from skep.planner.backups.dependency_order import in_start_order
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
@@ -236,31 +236,13 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
         items,
-        steps=_backup_steps(items) if is_backup else _restore_steps(items, saves=not request.no_save),
+        steps=freezes.copy_steps(items) if is_backup else _restore_steps(items, saves=not request.no_save),
         since_s=now_s,
         stop_s=request.stop_s,
         set_id=request.set_id,
         source_stack=request.source_stack,
+        may_stop=request.may_stop,
     )
-
-
-def _backup_steps(items: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
-    """The steps of a backup: first for the volumes that need a stop, and then for those that are copied running.
-
-    In this order, the running volumes add nothing to the stop, and have every file that the others refer to.
-    """
-    steps = []
-    if any(not item.is_running for item in items):
-        steps += [
-            TransferStep.FIRST_BACKUP,
-            TransferStep.WAIT,
-            TransferStep.STOP,
-            TransferStep.BACKUP,
-            TransferStep.START,
-        ]
-    if any(item.is_running for item in items):
-        steps += [TransferStep.WAIT, TransferStep.BACKUP]
-    return tuple(steps)
 
 
 def _restore_steps(items: Sequence[TransferItem], *, saves: bool) -> tuple[TransferStep, ...]:
@@ -299,7 +281,7 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
 
     def is_comparable(other: StoredTransfer) -> bool:
         transfer = other.transfer
-        stopped = {item.volume for item in other.items if not item.is_running}
+        stopped = {item.volume for item in other.items if item.is_stopped}
         is_complete = transfer.state is TransferState.SUCCEEDED or transfer.outage_s >= other.stop_s
         return transfer.kind is TransferKind.BACKUP and is_complete and stopped == {*guarded_volumes(stored)}
 
@@ -314,7 +296,7 @@ def stop_notes(items: Sequence[TransferItem], stop_s: float, services: int, last
     `last_s` is the last such outage, or 0. Without one, the estimate goes by the number of `services`, and by the node
     with the most data, because nodes read their volumes at the same time.
     """
-    stopped = [item for item in items if not item.is_running]
+    stopped = [item for item in items if item.is_stopped]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):
         yield f"skep cannot estimate the stop, because it could not measure {listing(unknown)}"
         return
@@ -345,16 +327,17 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
 def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:
     """The plan's sentences for a backup. `order` has the services that it stops, in the order of their start."""
 
-    def copies(*, is_running: bool, when: str) -> Iterator[str]:
-        for item in (item for item in stored.items if item.is_running == is_running):
+    def copies(items: Iterable[TransferItem], when: str) -> Iterator[str]:
+        for item in items:
             yield f"copy volume {item.volume} from {item.home} to repository {stored.transfer.repository}{when}"
 
-    yield from copies(is_running=False, when=" before the stop" if order else "")
+    yield from copies((item for item in stored.items if item.is_stopped), " before the stop" if order else "")
     if order:
         yield f"stop {', '.join(reversed(order))} for at most {duration_text(stored.stop_s)}"
         yield "read every file again, and copy the changes"
         yield f"start {', '.join(order)}"
-    yield from copies(is_running=True, when=" while its services run")
+    yield from freezes.plan_lines(stored)
+    yield from copies((item for item in stored.items if item.is_running), " while its services run")
 
 
 def _restore_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:

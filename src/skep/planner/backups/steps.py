@@ -4,7 +4,7 @@
 anything is done for it, and all that is done can be repeated. So a state is also a request: the driver creates the
 `jobs` that it lists, and the workloads stay stopped while it `is_halted`.
 
-`_STEP_NAMES` has the steps of each kind. `_STEPS` has only those that wait for the cluster. All others run a
+`steps_of` has the steps of each kind. `_STEPS` has only those that wait for the cluster. All others run a
 restic job for each volume. A failure or cancellation sets `outcome`, and replaces the remaining steps by the *way
 back*, which restores the earlier data and starts the services. So `if stored.outcome` means "on the way back": a
 success never sets it. The transfer stays active until the way back has ended.
@@ -17,7 +17,7 @@ Four rules keep the data, with the checks of `safeguards.py`:
 - Data is overwritten only after it was saved and read back, unless the user asks for `--no-save`. Before a restore
   overwrites data, it reads the wanted snapshot too.
 - A snapshot counts only if the services were seen stopped from before its start until after its end, unless the user
-  asks for `while: running`.
+  asks for `while: running`. `freezes.py` has the rule for `while: frozen`.
 - The pin, which ties services to a node, moves only to a copy that was seen complete, and that no job can still write.
 - A copy is marked as partial before the first write. No service starts on it while it has that mark.
 """
@@ -28,6 +28,7 @@ from dataclasses import dataclass, field, replace
 
 from skep.model import restic
 from skep.model.durations import duration_text
+from skep.model.freezes import FreezeReport, FreezeState
 from skep.model.restic import Cause, JobFailure, JobState, Snapshot, Space
 from skep.model.transfers import (
     SAVING,
@@ -38,7 +39,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import dependency_order, safeguards
+from skep.planner.backups import dependency_order, freezes, safeguards
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
@@ -84,25 +85,23 @@ _SLOW_STOP_ADVICE = (
 )
 
 _STEP_NAMES = {
-    TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
     TransferKind.MOVE: (
         "measure save read-back first-backup first-restore wait stop backup restore pin start confirm tidy"
     ),
     TransferKind.RESTORE: "lock read wait stop measure save read-back restore pin start tidy",
 }
-"""The steps of each kind, which `TransferStep` explains. A first pass before the stop keeps the outage short."""
-
-_STEP_NAMES_WITHOUT_STOP = "wait backup confirm tidy"
+"""The steps of two kinds, which `TransferStep` explains. A first pass before the stop keeps the outage short."""
 
 
-def steps_of(kind: TransferKind, *, stops: bool = True, saves: bool = True) -> tuple[TransferStep, ...]:
+def steps_of(kind: TransferKind, *, item: TransferItem | None = None, saves: bool = True) -> tuple[TransferStep, ...]:
     """The steps of a transfer in which nothing fails.
 
-    stops: false for a backup whose services go on running.
+    item: the volume of a backup. Without it, the writers stop.
     saves: false if the data that is overwritten gets no snapshot.
     """
-    names = _STEP_NAMES[kind] if stops else _STEP_NAMES_WITHOUT_STOP
-    return tuple(step for step in map(TransferStep, names.split()) if saves or step not in SAVING)
+    if kind is TransferKind.BACKUP:
+        return (*freezes.copy_steps([item or TransferItem("")]), TransferStep.CONFIRM, TransferStep.TIDY)
+    return tuple(step for step in map(TransferStep, _STEP_NAMES[kind].split()) if saves or step not in SAVING)
 
 
 # --- Inputs and results
@@ -128,6 +127,7 @@ class TransferFacts:
     error: why nothing could be observed.
     stop_check: the driver's answer to the wait PREPARE_STOP, or None if it has not just made that check.
     being_created: the repositories that the backups of stacks are creating.
+    reports: by node ID, the state of the step's action on each host.
     """
 
     now_s: float
@@ -139,6 +139,7 @@ class TransferFacts:
     error: str = ""
     stop_check: StopCheck | None = StopCheck()
     being_created: Collection[str] = ()
+    reports: Mapping[str, FreezeReport] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,6 +208,8 @@ def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
         return _next_step(stored, now_s)
     if step is TransferStep.START:
         stored = replace(stored, is_halted=False, deadline_s=0.0)
+    elif step is TransferStep.WATCH:
+        stored = freezes.begun_attempt(stored)
     elif step is TransferStep.MARK:
         marked = (replace(item, fill="partial") if item.loads_in_place else item for item in stored.items)
         stored = stored.with_items(marked)
@@ -418,6 +421,29 @@ def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     return _next_step(stored, facts.now_s)
 
 
+# --- Steps without jobs: freezing
+
+
+def _await_hosts(stored: StoredTransfer, facts: TransferFacts) -> Decision:
+    """WATCH, FREEZE and COMPARE: wait for the hosts. Then go on, or make another attempt, or give the freeze up."""
+    if obstacle := safeguards.node_obstacle(stored, _observation(facts)):
+        return failed(stored, obstacle, facts.now_s)
+    verdict = freezes.verdict_of(stored, facts.reports, facts.now_s, facts.idle_s)
+    if verdict.state is FreezeState.RUNNING:
+        return Wait()
+    if verdict.state is FreezeState.UNREACHABLE:
+        return Wait(verdict.why, STALL_S)
+    stored = freezes.with_reports(stored, facts.reports)
+    if verdict.state is FreezeState.DISTURBED:
+        stored = freezes.with_next_attempt(stored)
+    elif verdict.state is FreezeState.FAILED:
+        stored = _with_view(stored, freeze_fault=verdict.why)
+        if not stored.may_stop:
+            return failed(stored, verdict.why, facts.now_s)
+        stored = _with_warning(freezes.with_stop(stored), f"the backup needed a stop, because skep {verdict.why}")
+    return _next_step(stored, facts.now_s)
+
+
 # --- Steps without jobs: loading dumps
 
 
@@ -590,6 +616,7 @@ _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Decision
     TransferStep.CONSTRAIN: _constrain,
     TransferStep.WAIT: _wait,
     TransferStep.STOP: _stop,
+    **dict.fromkeys(freezes.ON_HOSTS, _await_hosts),
     TransferStep.MARK: _mark,
     TransferStep.LOAD: _load,
     TransferStep.PIN: _pin,
@@ -642,7 +669,9 @@ def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
         TransferStep.READ_BACK: bool(item.saved) and not item.is_read_back,
         TransferStep.KEEP: bool(item.saved),
         TransferStep.FIRST_RESTORE: bool(item.snapshot),
-        TransferStep.FIRST_BACKUP: not item.is_running,
+        TransferStep.FIRST_BACKUP: item.is_stopped,
+        TransferStep.DRAFT: item.is_frozen,
+        TransferStep.STAGED_BACKUP: item.is_staged,
         # A stack has this step twice: for its stopped volumes, and then for its running ones.
         TransferStep.BACKUP: not transfer.stack or item.volume in guarded_volumes(stored),
         TransferStep.RESTORE: comes_from_snapshot or bool(item.scratch),
@@ -782,8 +811,8 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
     cause = failure.cause
     if cause is Cause.NO_REPOSITORY and step in BACKUPS and not stored.has_repository:
         return _next_step(replace(stored, steps=(TransferStep.INIT, step, *stored.steps)), now_s)
-    if cause is Cause.INCOMPLETE and step is TransferStep.FIRST_BACKUP:
-        # Files come and go while the services run, and this pass only saves time.
+    if cause is Cause.INCOMPLETE and step in (TransferStep.FIRST_BACKUP, TransferStep.DRAFT):
+        # Files come and go while the services run. Without this pass, the next one reads them all.
         return _with_item(stored, job.volume, is_done=True)
     could_run_elsewhere = step in ON_REPOSITORY and bool(job.node) and stored.on_swarm  # these steps need no volume
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and could_run_elsewhere:

@@ -92,12 +92,15 @@ rm -f command
 sync .
 """
 
-# Shell functions that precede every script.
-# A scope outlives the login, which systemd-logind may clear away. Unlike a service, needrestart never restarts it.
-_COMMON = f"""\
+_SETTINGS = """\
 set -e
 umask 077
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+"""
+
+# Shell functions that precede every script.
+# A scope outlives the login, which systemd-logind may clear away. Unlike a service, needrestart never restarts it.
+_COMMON = f"""\
 has_systemd() {{ [ -d /run/systemd/system ]; }}
 write() {{ printf %s "$2" >"$1.$$"; chmod "${{3-600}}" "$1.$$"; mv "$1.$$" "$1"; }}
 state() {{
@@ -256,15 +259,18 @@ class SshHostControl:
         await self._run(endpoint, "begin the reboot", f"boot={shlex.quote(boot_id)}\n{_REBOOT}")
 
     async def _run(self, endpoint: str, purpose: str, script: str) -> str:
-        target = ssh_target(endpoint)
-        done = await self._ssh.run(
-            target, _COMMON + script, sudo=True, timeout_s=CALL_S, retry_wait_s=LOGIN_RETRY_WAIT_S
-        )
-        if done.code:
-            error = UnavailableError if done.code > SIGNALLED else RejectedError
-            why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
-            raise error(f"cannot {purpose} on {target.host} as root: {why}")
-        return done.stdout
+        return await run_as_root(self._ssh, endpoint, purpose, _COMMON + script)
+
+
+async def run_as_root(ssh: Ssh, endpoint: str, purpose: str, script: str) -> str:
+    """Run a script on a host up to its first error, and return its output. An error says that it cannot `purpose`."""
+    target = ssh_target(endpoint)
+    done = await ssh.run(target, _SETTINGS + script, sudo=True, timeout_s=CALL_S, retry_wait_s=LOGIN_RETRY_WAIT_S)
+    if done.code:
+        error = UnavailableError if done.code > SIGNALLED else RejectedError
+        why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
+        raise error(f"cannot {purpose} on {target.host} as root: {why}")
+    return done.stdout
 
 
 async def _try_port(address: str, port: int) -> PortReply:

@@ -1,0 +1,182 @@
+"""Decides about a backup `while: frozen`, which stops no service. `steps.py` calls this for the steps on hosts.
+
+One *attempt* has these steps:
+
+1. WATCH: each host begins to notice changes of its volumes.
+2. DRAFT: a job reads every file while the services run. For a volume that has not changed, that is the backup.
+3. FREEZE: each host freezes the writers of its changed volumes, *stages* a copy of each on its own disk, and thaws.
+4. STAGED_BACKUP: a job saves each staged copy. It reads only the files that differ from the draft.
+5. COMPARE: a staged copy has hard links to the idle files. If any was written meanwhile, the attempt does not count.
+
+The volumes of a node are then as after a crash of their writers. If no attempt counts, the backup stops the writers
+if it `may_stop`, and otherwise fails.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.durations import duration_text
+from skep.model.freezes import FREEZE_MAX_S, FreezeAction, FreezeOrder, FreezeReport, FreezeState
+from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
+from skep.planner.backups.orders import owner_of
+
+ATTEMPTS_MAX = 3
+
+STOPS_APART_S = 23 * 3600.0
+"""The least time between two scheduled backups that stop instead of freezing. A day can have 23 hours."""
+
+UNREACHABLE_S = 120.0
+"""How long a backup waits for a host that does not respond to SSH."""
+
+ACTION_S = 900.0
+"""The longest wait for an action on a host. It may scan millions of files, after the actions of other backups."""
+
+_ATTEMPT = tuple(map(TransferStep, ("watch", "draft", "wait", "freeze", "staged-backup", "compare")))
+_STOP = tuple(map(TransferStep, ("first-backup", "wait", "stop", "backup", "start")))
+_RUNNING = (TransferStep.WAIT, TransferStep.BACKUP)
+
+ON_HOSTS = {
+    TransferStep.WATCH: FreezeAction.WATCH,
+    TransferStep.FREEZE: FreezeAction.FREEZE,
+    TransferStep.COMPARE: FreezeAction.COMPARE,
+}
+"""The action of each step that the hosts carry out."""
+
+
+def copy_steps(items: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
+    """The steps that copy a backup's volumes: first the stopped ones, then the frozen ones, then the running ones.
+
+    In this order, the later volumes add nothing to the stop, and have every file that the earlier ones refer to.
+    """
+    stopped = _STOP if any(item.is_stopped for item in items) else ()
+    frozen = _ATTEMPT if any(item.is_frozen for item in items) else ()
+    running = _RUNNING if any(item.is_running for item in items) else ()
+    return (*stopped, *frozen, *running)
+
+
+def frozen_nodes(items: Sequence[TransferItem]) -> dict[str, str]:
+    """The names of the nodes that have frozen volumes, by ID."""
+    return {item.home_id: item.home for item in items if item.is_frozen}
+
+
+# --- Plans
+
+
+def without_obstacles(
+    items: Sequence[TransferItem], obstacles: Mapping[str, str]
+) -> tuple[tuple[TransferItem, ...], list[str]]:
+    """Give a stop to the volumes whose nodes cannot freeze. `obstacles` go by node ID. Also returns plan notes."""
+    unable = {id: name for id, name in frozen_nodes(items).items() if obstacles.get(id)}
+    notes = [
+        f"the writers on {name} stop, because that node cannot freeze them: {obstacles[id]}"
+        for id, name in unable.items()
+    ]
+    return tuple(replace(item, is_frozen=False) if item.home_id in unable else item for item in items), notes
+
+
+def may_stop(due_s: float, last_due_s: float) -> bool:
+    """Whether the backup of this due time may stop the writers that it cannot freeze. One by hand has 0, and may.
+
+    `last_due_s` is that of the last scheduled backup which has done so.
+    """
+    return not due_s or abs(due_s - last_due_s) >= STOPS_APART_S
+
+
+def plan_lines(stored: StoredTransfer) -> Iterator[str]:
+    """The plan's sentences for the frozen volumes."""
+    frozen = [item for item in stored.items if item.is_frozen]
+    repository = stored.transfer.repository
+    for item in frozen:
+        yield f"copy volume {item.volume} from {item.home} to repository {repository} while its services run"
+    if frozen:
+        yield f"if files have changed meanwhile, freeze their writers for at most {FREEZE_MAX_S}s, and copy the changes"
+
+
+# --- The hosts
+
+
+def order_for(stored: StoredTransfer, node_id: str, action: FreezeAction) -> FreezeOrder:
+    """The order of an action for one node. A volume whose draft has failed is staged even if it has not changed."""
+    items = [item for item in stored.items if item.is_frozen and item.home_id == node_id]
+    volumes = tuple(item.volume for item in items)
+    lacks_draft = action is FreezeAction.FREEZE and not all(item.snapshot for item in items)
+    return FreezeOrder(action, owner_of(stored), stored.attempt, volumes, stages_all=lacks_draft)
+
+
+def due_orders(stored: StoredTransfer) -> dict[str, FreezeOrder]:
+    """The orders of the present step, by node ID."""
+    if (action := ON_HOSTS.get(stored.transfer.step)) is None:
+        return {}
+    items = [item for item in stored.items if item.is_staged or action is not FreezeAction.COMPARE]
+    return {id: order_for(stored, id, action) for id in frozen_nodes(items)}
+
+
+@dataclass(frozen=True, slots=True)
+class HostsVerdict:
+    """The state of a step on all its hosts together, and the reason for it."""
+
+    state: FreezeState
+    why: str = ""
+
+
+_PRECEDENCE = (FreezeState.RUNNING, FreezeState.FAILED, FreezeState.UNREACHABLE, FreezeState.DISTURBED)
+
+
+def verdict_of(
+    stored: StoredTransfer, reports: Mapping[str, FreezeReport], now_s: float, idle_s: float
+) -> HostsVerdict:
+    """Judge the present step from the report of each of its `due_orders`. A wait that lasts too long is a failure."""
+    names = frozen_nodes(stored.items)
+    open_nodes = [id for id in due_orders(stored) if reports[id].state is not FreezeState.DONE]
+    if not open_nodes:
+        return HostsVerdict(FreezeState.DONE)
+    id = min(open_nodes, key=lambda id: _PRECEDENCE.index(reports[id].state))
+    state = reports[id].state
+    why = reports[id].why
+    if state is FreezeState.RUNNING and abs(now_s - stored.since_s) >= ACTION_S:
+        state = FreezeState.FAILED
+        why = f"its host was still busy after {duration_text(ACTION_S)}"
+    elif state is FreezeState.UNREACHABLE and idle_s >= UNREACHABLE_S:
+        state = FreezeState.FAILED
+    elif state is FreezeState.DISTURBED and stored.attempt >= ATTEMPTS_MAX:
+        state = FreezeState.FAILED
+        why = f"in the last of {ATTEMPTS_MAX} attempts, {why}"
+    return HostsVerdict(state, f"cannot freeze the writers on {names[id]}: {why}")
+
+
+# --- The next state
+
+
+def begun_attempt(stored: StoredTransfer) -> StoredTransfer:
+    """Enter WATCH: drop the snapshots of the last attempt, and note the nodes that will need a clean-up."""
+    items = (replace(item, snapshot="", is_staged=False) if item.is_frozen else item for item in stored.items)
+    nodes = tuple(frozen_nodes(stored.items))
+    return replace(stored.with_items(items), attempt=stored.attempt + 1, staged_on=nodes)
+
+
+def with_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
+    """Note the volumes that the hosts have staged, and the longest freeze so far."""
+    staged = {volume for report in reports.values() for volume in report.staged}
+    stored = stored.with_items(
+        replace(item, is_staged=True) if item.volume in staged else item for item in stored.items
+    )
+    frozen_s = max([stored.transfer.frozen_s, *(report.frozen_s for report in reports.values())])
+    return replace(stored, transfer=replace(stored.transfer, frozen_s=frozen_s))
+
+
+def with_next_attempt(stored: StoredTransfer) -> StoredTransfer:
+    """Replace the rest of the present attempt by a new one."""
+    return replace(stored, steps=(*_ATTEMPT, *_steps_after_attempt(stored)))
+
+
+def with_stop(stored: StoredTransfer) -> StoredTransfer:
+    """Replace the rest of the present attempt by a stop. Drafts serve as its first pass."""
+    has_drafts = all(item.snapshot for item in stored.items if item.is_frozen)
+    steps = (*(_STOP[1:] if has_drafts else _STOP), *_steps_after_attempt(stored))
+    items = (replace(item, is_frozen=False, is_staged=False) for item in stored.items)
+    return replace(stored.with_items(items), steps=steps)
+
+
+def _steps_after_attempt(stored: StoredTransfer) -> tuple[TransferStep, ...]:
+    steps = stored.remaining_steps
+    return steps[steps.index(TransferStep.COMPARE) + 1 :]

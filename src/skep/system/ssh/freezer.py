@@ -1,0 +1,96 @@
+"""Runs the actions of frozen backups on hosts, detached and only once. `freeze.sh` has the actions themselves.
+
+Each backup has a folder there. An action locks it for as long as it lives, and leaves a file with its output.
+"""
+
+import re
+import shlex
+from functools import cache
+from importlib.resources import files
+
+from skep.model.errors import shortened
+from skep.model.freezes import FREEZE_MAX_S, FreezeAction, FreezeOrder, FreezeReport, FreezeState, staged_name
+from skep.specs.endpoints import ssh_target
+from skep.system.ssh.connections import Ssh
+from skep.system.ssh.host_control import run_as_root
+
+FREEZES = "/var/lib/skep-host/freezes"
+
+WAIT_S = 2
+"""How long a call waits for the end of its action."""
+
+_REPORT = re.compile(rf"({'|'.join(FreezeState)}) (\d+) ?(.*)")
+
+_OBSTACLE = """\
+if [ ! -d /run/systemd/system ]; then echo "it has no systemd"; exit; fi
+for program in bash docker flock systemd-run; do
+    command -v $program >/dev/null || { echo "it lacks the program $program"; exit; }
+done
+"""
+
+# Starts an action unless it has an output, and prints its last line once it has ended. The action inherits the lock.
+_RUN = f"""\
+await() {{ exec 9<. && flock -w {WAIT_S} 9 || {{ echo {FreezeState.RUNNING} 0; exit; }}; }}
+require_folder() {{ [ -d "$folder" ] || {{ echo "$without_folder"; exit; }}; }}
+[ $1 != {FreezeAction.WATCH} ] || mkdir -p "$folder"
+require_folder
+cd "$folder"
+await
+require_folder
+output=$2.$1
+if [ ! -e $output ]; then
+    [ -e freeze.sh ] || {{ printf %s "$script" >script.new; mv script.new freeze.sh; }}
+    setsid bash freeze.sh "$@" </dev/null >$output 2>&1 &
+    await
+    require_folder
+fi
+tail -n 1 $output
+[ $1 != {FreezeAction.CLEAN} ] || rm $output
+"""
+
+
+class SshFreezer:
+    """Freezes containers and stages their volumes on hosts, as root. Implements `ports.Freezer`."""
+
+    def __init__(self, ssh: Ssh) -> None:
+        self._ssh = ssh
+
+    async def obstacle(self, endpoint: str) -> str:
+        return (await run_as_root(self._ssh, endpoint, "look for systemd", _OBSTACLE)).strip()
+
+    async def run(self, endpoint: str, order: FreezeOrder) -> FreezeReport:
+        output = await run_as_root(self._ssh, endpoint, "run the freeze", _settings(endpoint, order) + _RUN)
+        return _report(output.strip())
+
+
+@cache
+def _script() -> str:
+    return files(__package__).joinpath("freeze.sh").read_text()
+
+
+def _settings(endpoint: str, order: FreezeOrder) -> str:
+    """The lines that give `_RUN` and `freeze.sh` their variables and arguments."""
+    is_clean = order.action is FreezeAction.CLEAN
+    variables = {
+        "folder": f"{FREEZES}/{order.owner}",
+        "script": _script(),
+        "without_folder": f"{FreezeState.DONE} 0" if is_clean else f"{FreezeState.DISTURBED} 0 its files are gone",
+        "export DOCKER_HOST": f"unix://{ssh_target(endpoint).path or '/var/run/docker.sock'}",
+        "export STAGED_PREFIX": staged_name(order.owner, ""),
+        "export STAGES_ALL": "yes" if order.stages_all else "no",
+        "export LIMIT_S": str(FREEZE_MAX_S),
+    }
+    assignments = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
+    return f"{assignments}set -- {shlex.join((order.action, str(order.attempt), *order.volumes))}\n"
+
+
+def _report(line: str) -> FreezeReport:
+    """Read the last line of an action. If that is no report, the action has broken off, and the line is its error."""
+    line = "".join(filter(str.isprintable, line))
+    if (found := _REPORT.fullmatch(line)) is None:
+        return FreezeReport(FreezeState.DISTURBED, shortened(line, 600) or "its script was killed")
+    state = FreezeState(found[1])
+    frozen_s = int(found[2]) / 1000
+    if state is FreezeState.DONE:
+        return FreezeReport(state, staged=tuple(found[3].split()), frozen_s=frozen_s)
+    return FreezeReport(state, shortened(found[3], 600), frozen_s=frozen_s)

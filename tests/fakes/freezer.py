@@ -1,0 +1,87 @@
+"""The freezes of backups on simulated hosts."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState, staged_name
+from tests.fakes.host import Host
+from tests.fakes.host_control import FakeLogins, System, boot_id
+from tests.fakes.restic import Content, FakeRestic, writers
+
+DONE = FreezeReport(FreezeState.DONE)
+FROZEN_S = 0.5
+
+
+@dataclass
+class _Backup:
+    boot_id: str = ""
+    watched: dict[str, Content | None] = field(default_factory=dict)
+    reports: dict[tuple[int, FreezeAction], FreezeReport] = field(default_factory=dict)
+
+
+class FakeFreezer(FakeLogins):
+    """Implements ports.Freezer. `System.freeze_faults` has the faults. A test that tears a staged copy writes to it."""
+
+    def __init__(self, restic: FakeRestic, host_named, systems: Mapping[str, System]) -> None:
+        super().__init__(restic.kernel, host_named, systems)
+        self._restic = restic
+
+    async def obstacle(self, endpoint: str) -> str:
+        _, system = await self._log_in(endpoint)
+        return "" if system.has_systemd else "it has no systemd"
+
+    async def run(self, endpoint: str, order: FreezeOrder) -> FreezeReport:
+        host, system = await self._log_in(endpoint)
+        self._may_break(self._kernel.faults.refuse)
+        report = self._once(host, system, order)
+        self._may_break(self._kernel.faults.lose)
+        return report
+
+    def _once(self, host: Host, system: System, order: FreezeOrder) -> FreezeReport:
+        if order.action is FreezeAction.CLEAN:
+            for volume in system.freezes.pop(order.owner, _Backup()).watched:
+                host.volumes.pop(staged_name(order.owner, volume), None)
+                self._restic.watched.discard((host.name, volume))
+            return DONE
+        if order.action is FreezeAction.WATCH:
+            system.freezes.setdefault(order.owner, _Backup())
+        if (backup := system.freezes.get(order.owner)) is None:
+            return FreezeReport(FreezeState.DISTURBED, "its files are gone")
+        key = (order.attempt, order.action)
+        if key in backup.reports:
+            return backup.reports[key]
+        if order.action is not FreezeAction.WATCH and backup.boot_id != boot_id(host):
+            backup.reports[key] = FreezeReport(FreezeState.DISTURBED, "the host rebooted, or its clock was set")
+        else:
+            backup.reports[key] = getattr(self, f"_{order.action}")(host, system, backup, order)
+        return FreezeReport(FreezeState.RUNNING)
+
+    def _watch(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+        backup.boot_id = boot_id(host)
+        for volume in order.volumes:
+            for owner in system.freezes:
+                host.volumes.pop(staged_name(owner, volume), None)
+            backup.watched[volume] = self._restic.content(host, volume)
+            self._restic.watched.add((host.name, volume))
+        return DONE
+
+    def _freeze(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+        now = {volume: self._restic.content(host, volume) for volume in order.volumes}
+        staged = tuple(volume for volume in now if order.stages_all or now[volume] != backup.watched[volume])
+        if staged and system.freeze_faults:
+            return system.freeze_faults.pop(0)
+        for volume in staged:
+            copy = replace(now[volume], stamp=next(self._restic.numbers))
+            self._restic.put(host, staged_name(order.owner, volume), copy)
+            backup.watched[volume] = copy
+        if not any(writers(host, volume) for volume in staged):
+            return replace(DONE, staged=staged)
+        self._note("freeze", host)
+        return replace(DONE, staged=staged, frozen_s=FROZEN_S)
+
+    def _compare(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+        for volume in backup.reports[order.attempt, FreezeAction.FREEZE].staged:
+            if self._restic.content(host, staged_name(order.owner, volume)) != backup.watched[volume]:
+                why = f"idle files of volume {volume} were written while their copy was saved"
+                return FreezeReport(FreezeState.DISTURBED, why)
+        return DONE
