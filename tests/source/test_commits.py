@@ -9,6 +9,7 @@ from skep.installation.env_encryption import encrypt_env
 from skep.installation.stack_files import read_stacks, setup_of
 from skep.model.build_record import BuildRecord, encode_records
 from skep.model.commit import Commit, CommitRefusedError
+from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
 from skep.model.errors import Fault, UnavailableError
 from skep.model.folder import FORMAT, MARKER_FILE
 from skep.source.git_program import GitError
@@ -16,6 +17,7 @@ from skep.source.git_source import LINE_MAX, GitSource
 from skep.specs.compose.reader import read_stack
 from tests.engines.git import commit, git
 from tests.engines.git_http import GitHttp
+from tests.installation.folders import make_old
 from tests.installation.test_stack_files import SHOP, VALUE, with_secret
 from tests.source.checkout import FILE, Checkout, with_password
 from tests.specs.compose.reading import web
@@ -229,3 +231,16 @@ async def test_a_bug_in_the_reader_stops_one_stack_and_quotes_nothing(
     error = GitError("the disk has failed")
     with pytest.raises(UnavailableError, match="the disk has failed"):
         await source.read("main")
+
+
+async def test_a_commit_has_the_defaults_of_its_own_marker(checkout: Checkout, source: GitSource) -> None:
+    checkout.write(FILE, web())
+    marker = (checkout.path / MARKER_FILE).read_text()
+    new = await pushed(checkout, source)
+    assert new.defaults == new.stacks["shop"].spec.contents.defaults == NEW_DEFAULTS
+    make_old(checkout.secrets.folder)
+    old = await pushed(checkout, source)
+    assert old.defaults == old.stacks["shop"].spec.contents.defaults == OLD_DEFAULTS
+    checkout.write(MARKER_FILE, marker.replace('"0.6"', '"0.7"'))
+    with pytest.raises(CommitRefusedError, match="defaults: must be"):
+        await pushed(checkout, source)

@@ -558,6 +558,7 @@ COMMANDS = (
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("any_version", "--any-version", help="With --restore: take a database's files of any version."),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
+            switch("new_defaults", "--new-defaults", help="Switch an older folder to the defaults of new ones."),
             switch("pull", "--pull", help="Also roll out the images whose tags have moved."),
             switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
             NO_BACKUP,

@@ -146,6 +146,11 @@ class Installer:
         The leader can judge the groups only if it has this program, and can log in to all hosts.
         """
         plan = plan_install(survey)
+        if plan.is_partial and self._consent.new_defaults:
+            raise RefusedError(
+                "the Swarm has no quorum, so no plan can name the restarts. "
+                "Run `skep install` without --new-defaults first.\nNothing was changed."
+            )
         preview = Preview()
         builds = BuildPlan()
         if survey.rebuilds:

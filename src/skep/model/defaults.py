@@ -8,13 +8,15 @@ No difference may change the Engine API requests of a file without `x-skep`: a t
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from skep.model.backup_policy import AUTO, WITHOUT_STOP, BeforeRelease, While
 from skep.model.errors import Fault, InvalidError
 
 DefaultsName = Literal["", "0.6"]
 """The release that has introduced the defaults. The old ones have no name, so they are never written."""
+
+SWITCH_COMMAND = "skep install --new-defaults"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +39,7 @@ DEFAULTS: Mapping[str, Defaults] = {defaults.name: defaults for defaults in (OLD
 """All defaults, by name."""
 
 
-def defaults_in(marker: Mapping[str, object], file: str) -> Defaults:
+def defaults_in(marker: Mapping[Any, object], file: str) -> Defaults:
     """The defaults that the JSON of a marker names. Raises InvalidError for unknown ones."""
     name = marker.get("defaults", OLD_DEFAULTS.name)
     if isinstance(name, str) and name in DEFAULTS:

@@ -81,6 +81,7 @@ class Checkup:
 
     It has `passed` unless a finding is `failed` or `unknown`.
     `gaps` lists the things that would not come back after the loss of all hosts. They fail nothing.
+    `suggestions` are optional improvements, such as newer defaults.
     """
 
     cluster: str
@@ -88,6 +89,7 @@ class Checkup:
     passed: bool
     findings: tuple[Finding, ...]
     gaps: tuple[Gap, ...] = ()
+    suggestions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

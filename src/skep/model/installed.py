@@ -43,12 +43,14 @@ class ExpectedServers:
 
     `installingSinceSeconds`: the wall time at which a later install last announced itself, or 0.
     `setup`: the digests of the folder's machines.yaml and skep.toml, for the comparison with the source's commits.
+    `defaults`: the name of the folder's defaults, which a commit must have too. Empty for the old ones.
     """
 
     build: str = ""
     settings: Mapping[str, str] = field(default_factory=dict)
     installing_since_s: float = 0.0
     setup: Mapping[str, str] = field(default_factory=dict)
+    defaults: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from skep.cli.commands import source as commands
 from skep.cli.commands.resume import resume
 from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
 from skep.cli.install import machines, source
+from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.source import Handover
 from skep.installation.surroundings import Preview
@@ -65,13 +66,15 @@ class Team:
     def push(self) -> None:
         commit = self.git.push()
         stacks = {stack.spec.name: CommitStack(stack.file, stack.spec, stack.mark) for stack in self.admin.read()}
-        self.git.commits[commit] = replace(self.git.commits[commit], stacks=stacks, setup=self.setup)
+        defaults = self.admin.folder.marker.defaults
+        self.git.commits[commit] = replace(self.git.commits[commit], stacks=stacks, setup=self.setup, defaults=defaults)
 
     def leader(self, *, is_new: bool = False, rebuilds: bool = False) -> ApiLeader:
         admin, file = self.admin, SourceFile("machines.yaml", json.dumps(managers(A, B, C)))
         groups = machines.Machines("managers", file, lambda *_: None, adopt=False)
         leader = ApiLeader(groups, admin.settings, admin.read(), "build", False, {frozenset(SERVERS): admin})
         leader.handover = Handover(self.options, self.setup, is_new=is_new or rebuilds)
+        leader.switch = DefaultsSwitch(admin.folder.marker.defaults)
         if rebuilds:
             leader.rebuilder = admin.rebuilder()
             leader.expect_rebuild([])

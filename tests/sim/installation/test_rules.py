@@ -351,6 +351,14 @@ def test_without_a_quorum_only_stopped_servers_start() -> None:
     assert not site.changed("switch", "upload")
 
 
+def test_without_a_quorum_the_defaults_do_not_switch() -> None:
+    site = dead(dead(stopped(installed()), A), B)
+    marker = site.folder.marker
+    with pytest.raises(RefusedError, match="without --new-defaults"):
+        site.install(new_defaults=True)
+    assert site.folder.marker == marker
+
+
 def test_a_dead_host_catches_up_after_its_return() -> None:
     site = upgraded(dead(installed(), C))
     assert failure(site).startswith(f"skipped {C}")

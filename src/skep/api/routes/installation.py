@@ -15,6 +15,7 @@ from skep.api.routes.files import Large
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
+from skep.model.defaults import DefaultsName
 from skep.model.errors import RefusedError
 from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
 from skep.model.rebuild import RebuildView
@@ -26,11 +27,13 @@ class ServersBody(Body):
     """The build of all servers, and the digest of each one's settings by the address of its host.
 
     `setup` has the digests of the folder's machines and settings. A source that has never synced waits for them.
+    `defaults` is that key of the folder's installation.json. Without it, the recorded one stays.
     """
 
     build: str
     settings: dict[str, str]
     setup: dict[str, str] = Field(default_factory=dict)
+    defaults: DefaultsName = ""
 
 
 class RepositoryBody(Body):
@@ -100,7 +103,8 @@ def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationF
     @router.post("/servers", response_model=response_schema(ExpectedServers), operation_id="expect_servers")
     async def expect(body: ServersBody) -> ExpectedServers:
         """Say which servers an install has left. This ends its announcement."""
-        return await installed().record_install(ExpectedServers(body.build, body.settings, setup=body.setup))
+        servers = ExpectedServers(body.build, body.settings, setup=body.setup, defaults=body.defaults)
+        return await installed().record_install(servers)
 
     @router.post("/repositories/plan", response_model=list_schema(RepositoryDelivery), operation_id="plan_repositories")
     async def plan(body: RepositoriesBody) -> Sequence[RepositoryDelivery]:

@@ -26,6 +26,7 @@ from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
+from skep.model.defaults import DEFAULTS, DefaultsName
 from skep.model.delivery import DeliveryView
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
@@ -65,6 +66,7 @@ class StackPlanBody(Body):
     composeFiles: the names of the stack files among `files`, in merge order; defaults to the first file. environment:
     the variables. directory: the absolute path that relative paths start from; required for relative bind mounts. The
     other fields work like the flags of `skep stack deploy`. cachedImages works as in /v1/plan; a deploy ignores it.
+    defaults: that key of installation.json, for a stack of an installation.
     """
 
     files: Annotated[list[StackFileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
@@ -80,6 +82,7 @@ class StackPlanBody(Body):
     rollback_on_failure: bool = False
     cached_images: bool = False
     compose: bool = False
+    defaults: DefaultsName = ""
 
 
 class StackDeployBody(StackPlanBody):
@@ -291,7 +294,7 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
             raise FileNotFoundError(errno.ENOENT, "it is not among the files of the request") from None
 
     paths = body.compose_files or [body.files[0].name]
-    host = Host(read, body.environment, directory)
+    host = Host(read, body.environment, directory, defaults=DEFAULTS[body.defaults])
     stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles, compose=body.compose)
     text = request_text(
         StackSpec(name, stack.contents, body.cluster, body.prune, body.rollback_on_failure, body.resolve_image)

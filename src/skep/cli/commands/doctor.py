@@ -7,7 +7,7 @@ from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.only_cluster import named_or_only
-from skep.cli.output import Table, emit, show_whole
+from skep.cli.output import Table, emit, plain, show_whole
 from skep.cli.tables import View
 
 CHECKUP_S = 900.0
@@ -36,12 +36,19 @@ def doctor(client: Client, name: str | None, form: str) -> None:
     if sys.stderr.isatty():
         sys.stderr.write("Probing the nodes. This takes seconds, or minutes if one does not respond.\n")
     view = client.post(f"/v1/clusters/{quoted(name)}/doctor", timeout_s=CHECKUP_S)
-    emit(view, form, lambda: [*show_whole(table(view["findings"])), *_gap_lines(view.get("gaps", []))])
+    emit(view, form, lambda: _report(view))
     if not view["passed"]:
         counts = Counter(finding["result"] for finding in view["findings"])
         parts = ((counts["failed"], "failed"), (counts["unknown"], "could not be made"))
         phrases = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
         raise CommandError(f"cluster {view['cluster']}: {', and '.join(phrases)}")
+
+
+def _report(view: View) -> list[str]:
+    lines = [*show_whole(table(view["findings"])), *_gap_lines(view.get("gaps", []))]
+    for suggestion in view.get("suggestions", ()):
+        lines += ["", plain(suggestion)]
+    return lines
 
 
 def _gap_lines(gaps: list[View]) -> list[str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
+from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.failed_builds import FailedBuilds
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
@@ -29,6 +30,7 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
+from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
 from skep.model.spec import WorkloadSpec
@@ -83,8 +85,8 @@ def install(
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version})
-    if pull and allowed.restore:
-        raise CommandError("--pull cannot be used with --restore. Rebuild the site first")
+    _exclude_restore(allowed, {"--pull": pull, "--new-defaults": allowed.new_defaults})
+    allowed = _take_new_defaults(folder, allowed)
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets, allowed)
     rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version) if allowed.restore else None
@@ -130,7 +132,10 @@ def _leader(
     _warn(folder, stacks, converted)
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     handover = replace(_handover(secrets, settings, stacks, allowed), pulls=pull, converted=converted)
-    return ApiLeader(machines, settings, stacks, program.build, allowed.adopt, pull=pull, handover=handover)
+    switch = DefaultsSwitch(folder.marker.defaults, is_requested=allowed.new_defaults)
+    return ApiLeader(
+        machines, settings, stacks, program.build, allowed.adopt, pull=pull, handover=handover, switch=switch
+    )
 
 
 def _builder(
@@ -157,6 +162,23 @@ def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:
     """Raise CommandError if one of these options is given without --restore."""
     if not allowed.restore and (given := [name for name, value in options.items() if value]):
         raise CommandError(f"{given[0]} needs --restore")
+
+
+def _exclude_restore(allowed: Consent, options: Mapping[str, object]) -> None:
+    """Raise CommandError if one of these options is given with --restore."""
+    if allowed.restore and (given := [name for name, value in options.items() if value]):
+        raise CommandError(f"{given[0]} cannot be used with --restore. Rebuild the site first")
+
+
+def _take_new_defaults(folder: Folder, allowed: Consent) -> Consent:
+    """Apply --new-defaults to the marker in memory. Returns the consent without that flag if it changes nothing.
+
+    The file changes with the install's stamp, which is the first step after the question.
+    """
+    if not allowed.new_defaults or folder.marker.defaults == NEW_DEFAULTS:
+        return replace(allowed, new_defaults=False)
+    folder.marker = folder.marker.with_defaults(NEW_DEFAULTS)
+    return allowed
 
 
 def _warn(folder: Folder, stacks: Sequence[FolderStack], converted: Mapping[str, Sequence[str]]) -> None:

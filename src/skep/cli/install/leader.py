@@ -10,6 +10,7 @@ from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
+from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds
 from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
@@ -48,6 +49,7 @@ class ApiLeader:
     rollback_on_failure: bool = field(default=False, kw_only=True)
     pull: bool = field(default=False, kw_only=True)
     handover: Handover = field(default_factory=Handover, kw_only=True)
+    switch: DefaultsSwitch = field(default_factory=DefaultsSwitch, kw_only=True)
     failed_builds: FailedBuilds = field(default=NO_BUILDS, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _logins: dict[SshTarget, SshClient] = field(default_factory=dict)
@@ -118,25 +120,13 @@ class ApiLeader:
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
         source = self.handover.plan(client, self.stacks)
-        stacks = StacksPlan([], has_work=False)
-        if self.pull or not self.handover.has_stacks:
-            # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
-            asked = None if self._rebuild_plan else client
-            are_new = is_new or bool(self._rebuild_plan)
-            stacks = plan_stacks(
-                asked,
-                with_rollback(self.stacks) if self.rollback_on_failure else self.stacks,
-                adopt=self.adopt,
-                no_backup=self.no_backup,
-                pull=self._pull(),
-                is_new=are_new,
-                login_for=self.settings.login_for,
-                builds=self.failed_builds,
-            )
+        switches = self.switch.is_due(client)
+        stacks = self._plan_stacks(client, is_new=is_new, switches=switches)
         self._told = stacks.lines
         sections = {
             "Groups": [] if is_new and not client else groups,  # the hosts' lines say that they form a Swarm
             "Repositories": repositories,
+            "Defaults": self.switch.plan(stacks, has_source=self.handover.has_stacks) if switches else [],
             "Stacks": stacks.lines,
             "Source": source.lines,
         }
@@ -144,9 +134,26 @@ class ApiLeader:
         return Preview(
             {**sections, "Unfinished": unfinished, **self._rebuild_plan},
             machines_differ=bool(groups),
-            content_differs=bool(repositories) or stacks.has_work or source.has_work,
+            content_differs=bool(repositories) or stacks.has_work or source.has_work or switches,
             is_settled=stacks.is_settled and source.is_settled and not unfinished,
             deploys_stacks=not self.handover.has_stacks,
+        )
+
+    def _plan_stacks(self, client: Client | None, *, is_new: bool, switches: bool) -> StacksPlan:
+        """Plan the install's deploys. If it `switches` the defaults, also plan those that it leaves to the source."""
+        if self.handover.has_stacks and not (self.pull or switches):
+            return StacksPlan([], has_work=False)
+        # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
+        asked = None if self._rebuild_plan else client
+        return plan_stacks(
+            asked,
+            with_rollback(self.stacks) if self.rollback_on_failure else self.stacks,
+            adopt=self.adopt,
+            no_backup=self.no_backup,
+            pull=Pull.TOO if self.pull and switches else self._pull(),
+            is_new=is_new or bool(self._rebuild_plan),
+            login_for=self.settings.login_for,
+            builds=self.failed_builds,
         )
 
     def _pull(self) -> Pull:
@@ -187,7 +194,7 @@ class ApiLeader:
 
         def expect(setup: Mapping[str, str]) -> None:
             require_lock()
-            expect_servers(client, self.build, digests, setup)
+            expect_servers(client, self.build, digests, setup, self.switch.defaults)
 
         require_lock()
         failures: list[str] = []

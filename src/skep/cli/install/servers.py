@@ -7,6 +7,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.output import say
 from skep.cli.polling import poll
+from skep.model.defaults import Defaults
 
 SERVERS_PATH = "/v1/installation/servers"
 REVOCATIONS = "/v1/revocations"
@@ -23,13 +24,17 @@ def announce_install(client: Client) -> None:
         client.post("/v1/installation/announce", timeout_s=ANNOUNCE_S)
 
 
-def expect_servers(client: Client, build: str, digests: Mapping[str, str], setup: Mapping[str, str]) -> None:
+def expect_servers(
+    client: Client, build: str, digests: Mapping[str, str], setup: Mapping[str, str], defaults: Defaults
+) -> None:
     """Record the build and the settings that the servers should run. Nothing is stored if they are unchanged.
 
     `digests` are those of the settings of all managers, by address. `setup` has the digests of the folder's
-    machines.yaml and skep.toml, or is empty.
+    machines.yaml and skep.toml, or is empty. `defaults` are the folder's.
     """
     body = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
+    if defaults.name:
+        body["defaults"] = defaults.name
     next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
 
 

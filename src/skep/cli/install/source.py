@@ -239,6 +239,8 @@ class Handover:
             raise CommandError("the source starts once an install has delivered all repositories and stacks")
         say(f"The source deploys the stacks. Its branch is at {short(seen['commit']['id'])}: see `skep source status`.")
         say(*(f"warning: the branch has another {name}. Push this one, or pull" for name in seen["needsInstall"]))
+        if hold := seen.get("hold"):
+            say(f"warning: that commit is blocked: {plain(hold)}")
 
     def _refresh(self, client: Client) -> View | None:
         """Read the source's view, and update `has_stacks`."""

@@ -16,6 +16,7 @@ from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds, deploy_command
 from skep.cli.install.machines import WHY
+from skep.cli.install.older_servers import without_compose_key, without_new_defaults
 from skep.cli.output import INDENT, note_line, plain
 from skep.cli.polling import poll
 from skep.cli.spec_files import FILES_TIMEOUT_S
@@ -53,6 +54,8 @@ _ACTIONS = {
 
 _NO_SECOND_QUESTION = "skep prints them during the deploy, and does not ask again. Changed services may restart."
 
+_OLDER_PLAN = "An older server has made this plan. It names each restart, but describes backups by the old defaults."
+
 _NEWER_FIELDS = (".Options.Domains", ".Options.Hidden", "newRepositories")
 """The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
 
@@ -73,11 +76,13 @@ class StacksPlan:
     Without `has_work`, the lines only name what an install leaves as it is.
 
     is_settled: the stacks were compared, and an install would report none of them as failed.
+    obstacles: the reasons why the lines may lack a restart.
     """
 
     lines: Sequence[str]
     has_work: bool
     is_settled: bool = True
+    obstacles: Sequence[str] = ()
 
 
 def _no_login(image: str) -> str:
@@ -315,15 +320,22 @@ def plan_stacks(
     except CommandError as error:
         return _uncompared(stacks, adopt, pull, str(error), is_new=is_new)
     needs = found.needs
+    obstacles = []
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
         needed = [found.due[other] for other in sorted(needs[name])]
         options = {**_options(adopt, no_backup, pull), **_logins(needed, login_for)}
-        changes = _changes(client, found.due[name], needed, options, builds)
+        try:
+            changes = _changes(client, found.due[name], needed, options, builds)
+        except CommandError as error:
+            changes = _obstacles(error)
+            obstacles.append(f"stack/{name}: {plain(str(error))}")
         lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
-    return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
+    return StacksPlan(
+        [*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned(), tuple(obstacles)
+    )
 
 
 def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: str, *, is_new: bool) -> StacksPlan:
@@ -345,7 +357,8 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
         lines.append("Each service whose tag has moved gets the new image, and restarts.")
     if stacks and adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
-    return StacksPlan(lines, bool(stacks), is_settled=False)
+    obstacles = [plain(cause) or "No server responds."] if stacks and not is_new else []
+    return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles)
 
 
 def _undefined(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[str]:
@@ -374,7 +387,7 @@ def _changes(
     options: Mapping[str, object],
     builds: FailedBuilds,
 ) -> list[str]:
-    """The server's plan for one stack, as lines.
+    """The server's plan for one stack, as lines. Raises CommandError if it gives none.
 
     The request has the needed stacks too, because their networks may not exist yet. A repository that the server lacks
     is no obstacle: the folder was seen to have it, and the servers get it first.
@@ -383,10 +396,13 @@ def _changes(
         plans = _send(client, "/v1/plan", needed, **options, cachedImages="resolve" not in options)
     except CommandError as error:
         if _is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
-            return _changes(client, stack, [*map(_without_compose_key, needed)], options, builds)
+            return _changes(client, stack, [*map(without_compose_key, needed)], options, builds)
         if _is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in options:
             return _changes(client, stack, needed, {**options, "newRepositories": _repositories_of(needed)}, builds)
-        return _obstacles(error)
+        if _is_refused_for(error, "Defaults") and stack.spec.contents.defaults.name:
+            older = [*map(without_new_defaults, needed)]
+            return [*_changes(client, without_new_defaults(stack), older, options, builds), INDENT + _OLDER_PLAN]
+        raise
     plan = _plan_of(stack, plans)
     return [*_effects(plan), *(INDENT + plain(line) for line in builds.plan_lines(stack, plan))]
 
@@ -407,12 +423,6 @@ def _repositories_of(stacks: Sequence[FolderStack]) -> list[str]:
     of_volumes = {policy.to for policy in backup_policies(workloads).values()}
     of_stacks = {policy.to for stack in stacks if (policy := stack.spec.contents.backup)}
     return sorted(of_volumes | of_stacks)
-
-
-def _without_compose_key(stack: FolderStack) -> FolderStack:
-    contents = stack.spec.contents
-    services = tuple(replace(one, options=replace(one.options, compose=False)) for one in contents.services)
-    return replace(stack, spec=replace(stack.spec, contents=replace(contents, services=services)))
 
 
 def _obstacles(error: CommandError) -> list[str]:

@@ -36,7 +36,7 @@ class Doctor:
     """Runs checkups. UnavailableError and NotReadyError mean that no manager responds.
 
     `gaps` lists what would not come back after the loss of all hosts. A checkup shows those, but does not fail for
-    them. `workloads` lists the declared workloads of a cluster.
+    them. `workloads` lists the declared workloads of a cluster. Only an installed server has `suggestions`.
     """
 
     facts: NodeFacts
@@ -47,6 +47,7 @@ class Doctor:
     clock: Clock
     gaps: Callable[[str, SwarmData], Awaitable[tuple[Gap, ...]]]
     workloads: Callable[[str], Awaitable[Sequence[WorkloadSpec]]]
+    suggestions: Callable[[], Awaitable[tuple[str, ...]]] | None = None
 
     async def examine(self, cluster: str) -> Checkup:
         """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
@@ -73,7 +74,8 @@ class Doctor:
                 )
         found.sort(key=lambda finding: ([*Check].index(finding.check), finding.network, finding.node, finding.node_id))
         passed = not any(finding.result.fails for finding in found)
-        return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), await self.gaps(cluster, data))
+        suggestions = await self.suggestions() if self.suggestions else ()
+        return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), await self.gaps(cluster, data), suggestions)
 
     async def _require_swarm(self, cluster: str) -> None:
         """Raise unless the cluster exists, is a Swarm, and has a manager that responds."""

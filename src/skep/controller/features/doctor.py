@@ -11,6 +11,7 @@ from skep.controller.doctor.join_tests import JoinTests
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
+from skep.controller.features.installation import InstallationFeature
 from skep.controller.loop.supervisor import Supervisor
 
 
@@ -20,7 +21,7 @@ class DoctorFeature(Feature):
     Both work on request, and by themselves if the settings say so.
     """
 
-    def __init__(self, core: Core, backups: BackupFeature) -> None:
+    def __init__(self, core: Core, backups: BackupFeature, installation: InstallationFeature | None) -> None:
         world = core.world
         options = core.options
         clock = core.clock
@@ -28,7 +29,10 @@ class DoctorFeature(Feature):
         records = CheckupRecords(core.store, options.doctor, core.publish)
         forming = Forming(core.catalog, core.topology, core.observations, clock)
         gaps = backups.gaps
-        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of, gaps.workloads)
+        suggestions = installation.servers.suggestions if installation else None
+        self.doctor = Doctor(
+            core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of, gaps.workloads, suggestions
+        )
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))

@@ -1,5 +1,7 @@
 """Builds the parts that only an installed server has."""
 
+from dataclasses import replace
+
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.sets import SetFeature
@@ -57,13 +59,15 @@ class InstallationFeature(Feature):
         """Store the servers that `skep install` has set up.
 
         An install without a source takes the stacks back. A later source then begins with a handover of its own.
+        No install drops the new defaults.
         """
         store = self._core.store
         own = self._own
         is_dropped = self._core.options.source is None and expected.settings.get(own.address) == own.digest
         if is_dropped and (stored := await store.get(SOURCES_PATH + own.name)):
             await store.delete(stored.key, version=stored.version, term=store.term)
-        return await self.servers.expect(expected)
+        before = await self.servers.expected()
+        return await self.servers.expect(replace(expected, defaults=expected.defaults or before.defaults))
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._access.load()

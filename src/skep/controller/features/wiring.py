@@ -80,13 +80,13 @@ def build_features(world: Dependencies, options: Options) -> Features:
     backups = BackupFeature(core, node_id)
     sets = SetFeature(core, backups)
     drains: DrainFeature = DrainFeature(core, backups)
-    doctor = DoctorFeature(core, backups)
+    installation = InstallationFeature(core, backups, sets, options.installed) if options.installed else None
+    doctor = DoctorFeature(core, backups, installation)
     urls = UrlFeature(core)
     maintenance = MaintenanceFeature(core, drains, urls.urls)
     alerts = AlertFeature(core, urls.urls)
     objects = Objects(core, drains)
     pause = PauseFeature(core)
-    installation = InstallationFeature(core, backups, sets, options.installed) if options.installed else None
     deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
     source = None
     if installation and options.source:

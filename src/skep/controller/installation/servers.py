@@ -9,6 +9,7 @@ from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.status.overview.monitor import Monitor
+from skep.model.defaults import NEW_DEFAULTS, SWITCH_COMMAND
 from skep.model.installed import ExpectedServers, Installed, ServerReply
 from skep.model.maintenance import RoundState
 from skep.model.overview import Attention, NodeState, NodeSummary, ProblemView
@@ -61,6 +62,14 @@ class InstalledServers:
 
     async def expected(self) -> ExpectedServers:
         return await self._documents.get(self._own.name) or self._first_install
+
+    async def suggestions(self) -> tuple[str, ...]:
+        """The doctor's suggestions for the installation, as its last complete install has left it."""
+        expected = await self.expected()
+        if not expected.build or expected.defaults == NEW_DEFAULTS.name:
+            return ()
+        advice = f"`{SWITCH_COMMAND}` shows what the new ones change, and asks before it switches"
+        return (f"{self._own.name} has the defaults from before skep {NEW_DEFAULTS.name}. {advice}.",)
 
     async def step(self) -> float:
         """Ask the servers, and update their problems. Returns the wall time of the next look."""

@@ -4,7 +4,7 @@ A deploy stores its mark together with its spec. So the next leader sees what wa
 """
 
 import math
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -17,7 +17,7 @@ from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.volumes import SourceVolumes
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError
-from skep.model.errors import NotFoundError, UnavailableError, shortened
+from skep.model.errors import Fault, NotFoundError, UnavailableError, shortened
 from skep.model.installed import ExpectedServers
 from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncState
 from skep.model.views import Caller
@@ -99,7 +99,8 @@ class SourceDriver:
         syncs, states = await self._follow(record.stacks)
         is_active = await self._is_active(record)  # an install may have begun meanwhile
         record = await self._store(syncs, states, is_active)
-        if is_active and isinstance(self._newest, Commit) and record.commit == self._newest.info and not record.held:
+        may_start = is_active and not (record.held or record.refusal)
+        if may_start and isinstance(self._newest, Commit) and record.commit == self._newest.info:
             await self._start_due(record, self._newest, states)
         wait_s = self._poll_s - self._clock.monotonic_s() if is_active else RETRY_S
         is_deploying = any(sync.state is SyncState.DEPLOYING for sync in record.stacks.values())
@@ -147,26 +148,28 @@ class SourceDriver:
 
     async def _store(self, syncs: Syncs, states: StackStates, is_active: bool) -> SourceRecord:
         """Store the syncs. Add the work of the newest commit, unless a request has come since its poll."""
-        setup = (await self._parts.installed()).setup
+        installed = await self._parts.installed()
         volumes = await self._parts.volumes.facts(self._newest) if isinstance(self._newest, Commit) else None
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
             stored = replace(stored, stacks=syncs)
             is_current = is_active and not stored.paused and stored.requests == self._served
-            return self._with_poll(stored, states, setup, volumes) if is_current else stored
+            return self._with_poll(stored, states, installed, volumes) if is_current else stored
 
         return await self._records.change(caught_up)
 
     def _with_poll(
-        self, record: SourceRecord, states: StackStates, setup: Mapping[str, str], volumes: swaps.VolumeFacts | None
+        self, record: SourceRecord, states: StackStates, installed: ExpectedServers, volumes: swaps.VolumeFacts | None
     ) -> SourceRecord:
         """Add the last poll's result to the record: an outage, a refused commit, or a commit's work."""
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
         record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
         if isinstance(self._newest, Commit):
+            if refusal := commits.defaults_refusal(self._newest, installed.defaults):
+                return commits.refused(record, CommitRefusedError(self._newest.info, [Fault(refusal)]))
             assert volumes is not None
             record = swaps.with_swap(record, self._newest, states, volumes)
-            return commits.accepted(record, self._newest, states, setup, prune=self._parts.options.prune)
+            return commits.accepted(record, self._newest, states, installed.setup, prune=self._parts.options.prune)
         return commits.refused(record, self._newest) if self._newest else record
 
     # --- Acting

@@ -9,7 +9,7 @@ from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.model.spec import StackSpec
-from skep.planner.source.commits import accepted, assigned, heirs_text
+from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
 from skep.planner.source.progress import DUE, GONE, Obstacle, StackStates, Syncs, followed
 from skep.planner.source.reports import hold_text
 from skep.planner.source.swaps import swap_block, with_swap
@@ -32,7 +32,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     states = await parts.observer.observe()
     before = followed(record.stacks, states, now_s)
     swapped = with_swap(replace(record, stacks=before), commit, states, await parts.volumes.facts(commit))
-    after = accepted(swapped, commit, states, (await parts.installed()).setup, prune=prune)
+    installed = await parts.installed()
+    after = accepted(swapped, commit, states, installed.setup, prune=prune)
     syncs = followed(assigned(before, commit, states, prune=prune, retries=True), states, now_s)
     due = [stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE]
     needs = needs_of(due, (state.delivery for state in states.values()))
@@ -63,7 +64,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     notes = [] if after.swap.added else [*_rename_notes(syncs, states)]
     if record.paused:
         notes.append("the source is paused: nothing changes until `skep source resume`")
-    return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after), after.needs_install, tuple(notes))
+    hold = defaults_refusal(commit, installed.defaults) or hold_text(after)
+    return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, tuple(notes))
 
 
 async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:

@@ -6,6 +6,7 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
+from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.routing import domain_faults
 from skep.controller.stacks.survey import StackSurvey
@@ -13,6 +14,7 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.domains import PROXY_NETWORK
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
+from skep.model.folder import MARKER_FILE
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
@@ -37,6 +39,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     """All faults, with paths as in a stack file. An unreachable cluster is checked later, by the reconciler."""
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
+    yield from _defaults_faults(survey)
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)
     yield from domain_faults(survey)
@@ -49,6 +52,20 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
+
+
+def _defaults_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Refuse files that were read without the stack's new defaults. A rollback may return to the old ones."""
+    before = survey.before
+    if survey.rollback or before is None or before.removed or before.fault:
+        return
+    name = stack_of(before.spec).contents.defaults.name
+    if name and not survey.spec.contents.defaults.name:
+        yield Fault(
+            f"stack {survey.spec.name} has the defaults of {name}, and this deploy would drop them. Put the stack file "
+            f'into the installation\'s folder, whose {MARKER_FILE} must have "defaults": "{name}". '
+            "Through the API, send that field"
+        )
 
 
 def _path(workload: WorkloadSpec) -> str:

@@ -13,12 +13,13 @@ from skep.model.source import SourceOptions
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """The flags of `skep install` that each waive a refusal."""
+    """The flags of `skep install` that each waive a refusal, or allow a change that cannot be undone."""
 
     adopt: bool = False
     overwrite: bool = False
     new_swarm: bool = False
     restore: bool = False
+    new_defaults: bool = False
 
     @property
     def may_found(self) -> bool:

@@ -7,7 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
+from skep.model.defaults import SWITCH_COMMAND
 from skep.model.errors import shortened
+from skep.model.folder import MARKER_FILE
 from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
 from skep.planner.source.progress import (
     ABSENT,
@@ -32,6 +34,18 @@ def refused(record: SourceRecord, error: CommitRefusedError) -> SourceRecord:
     """The record after a commit that says nothing about the stacks."""
     refusal = shortened("; ".join(map(str, error.faults)), DETAIL_MAX)
     return replace(_at(record, error.info), refusal=refusal, held=(), needs_install=())
+
+
+def defaults_refusal(commit: Commit, installed: str) -> str:
+    """Why a commit with other defaults than the `installed` ones is blocked, or "". They could restart any stack."""
+    if commit.defaults.name == installed:
+        return ""
+    if commit.defaults.name:
+        advice = f"Pull the branch, and run `{SWITCH_COMMAND}`, whose plan names each restart"
+        return (
+            f"{MARKER_FILE} switches to the defaults of {commit.defaults.name}, which only an install may do. {advice}"
+        )
+    return f"{MARKER_FILE} lacks the installed defaults of {installed}. Push the file that `{SWITCH_COMMAND}` writes"
 
 
 def accepted(

@@ -39,7 +39,7 @@ export interface BackupBody {
   cluster?: string;
   repository?: string;
   why?: string;
-  during?: "stopped" | "running" | null;
+  during?: "frozen" | "stopped" | "running" | null;
 }
 
 export interface BuildBody {
@@ -107,6 +107,7 @@ export interface Checkup {
   passed: boolean;
   findings: Array<Finding>;
   gaps: Array<Gap>;
+  suggestions: Array<string>;
 }
 
 export interface CleanBody {
@@ -322,6 +323,7 @@ export interface ExpectedServers {
   settings: Record<string, string>;
   installingSinceSeconds: number;
   setup: Record<string, string>;
+  defaults: string;
 }
 
 export interface ExportView {
@@ -972,6 +974,7 @@ export interface ServersBody {
   build: string;
   settings: Record<string, string>;
   setup?: Record<string, string>;
+  defaults?: "" | "0.6";
 }
 
 export interface ServiceChangeBody {
@@ -1172,6 +1175,7 @@ export interface StackDeployBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
+  defaults?: "" | "0.6";
   registryAuth?: Record<string, string> | null;
   why?: string;
   ifGeneration?: number | null;
@@ -1230,6 +1234,7 @@ export interface StackPlanBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
+  defaults?: "" | "0.6";
 }
 
 export interface StackPlanResult {
@@ -1396,6 +1401,8 @@ export interface Transfer {
   warning: string;
   stack: string;
   lock: string;
+  freezeFault: string;
+  frozenSeconds: number;
 }
 
 export interface TransferCancelBody {

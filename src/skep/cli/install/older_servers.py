@@ -1,0 +1,50 @@
+"""Rewrites stacks for the plan of an upgrade, which an older server makes.
+
+That server refuses values that it does not know. No rewrite changes an Engine API request, so the plan still names
+each restart. A rewritten stack is never deployed.
+"""
+
+from dataclasses import replace
+from typing import TypeVar
+
+from skep.model.backup_policy import AUTO, WITHOUT_STOP, BackupPolicy, While
+from skep.model.defaults import OLD_DEFAULTS
+from skep.model.stack import StackContents, StackService
+from skep.specs.compose.folder import FolderStack
+
+Policy = TypeVar("Policy", bound=BackupPolicy)
+
+
+def without_compose_key(stack: FolderStack) -> FolderStack:
+    """The stack for a server before 0.5, which lacks `x-skep.compose`."""
+    contents = stack.spec.contents
+    services = tuple(replace(one, options=replace(one.options, compose=False)) for one in contents.services)
+    return _with_contents(stack, replace(contents, services=services))
+
+
+def without_new_defaults(stack: FolderStack) -> FolderStack:
+    """The stack for a server before 0.6, which lacks the new defaults, `frozen` and `auto`."""
+    contents = stack.spec.contents
+    backup = _older_policy(contents.backup) if contents.backup else None
+    if backup and backup.before_release == AUTO:
+        backup = replace(backup, before_release=WITHOUT_STOP)
+    services = tuple(map(_older_service, contents.services))
+    return _with_contents(stack, replace(contents, services=services, backup=backup, defaults=OLD_DEFAULTS))
+
+
+def _older_service(service: StackService) -> StackService:
+    backups = tuple((volume, _older_policy(policy)) for volume, policy in service.options.backups)
+    whiles = tuple((volume, _older_while(while_)) for volume, while_ in service.options.whiles)
+    return replace(service, options=replace(service.options, backups=backups, whiles=whiles))
+
+
+def _older_policy(policy: Policy) -> Policy:
+    return replace(policy, while_=_older_while(policy.while_))
+
+
+def _older_while(while_: While) -> While:
+    return "stopped" if while_ == "frozen" else while_
+
+
+def _with_contents(stack: FolderStack, contents: StackContents) -> FolderStack:
+    return replace(stack, spec=replace(stack.spec, contents=contents))

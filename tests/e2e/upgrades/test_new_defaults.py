@@ -1,0 +1,72 @@
+"""The last release with only the old defaults installs a host. One install upgrades it, and switches the defaults."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from skep.model.folder import MARKER_FILE
+from tests.e2e.laptop import Laptop
+from tests.e2e.site.installation import Site, installed_site
+from tests.e2e.upgrades.release import install_release
+from tests.e2e.upgrades.test_installation import containers
+from tests.installation.folders import contents
+
+pytestmark = [pytest.mark.docker, pytest.mark.alone]
+
+SHOP = """\
+x-skep: {backup: offsite}
+services:
+  migrate: {image: "example/shop:1", command: "true", deploy: {restart_policy: {condition: none}}}
+  web:
+    image: example/shop:1
+    volumes: [uploads:/uploads, data:/data]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes:
+  uploads:
+  data: {x-skep: {backup: offsite}}
+"""
+
+
+@pytest.fixture
+def released(tmp_path: Path) -> dict[str, str]:
+    return install_release("0.5.0", tmp_path)
+
+
+@pytest.fixture
+def site(released: dict[str, str], laptop: Laptop) -> Iterator[Site]:
+    """The release has installed it, and the laptop then runs this checkout."""
+    current = laptop.variables
+    laptop.variables = current | released
+    with installed_site(laptop, 1) as site:
+        laptop.write("stacks/shop/compose.yaml", SHOP)
+        laptop.install()
+        laptop.variables = current
+        yield site
+
+
+@pytest.mark.timeout(900)
+def test_the_switch_restarts_nothing(site: Site) -> None:
+    laptop = site.laptop
+    started = containers(site)
+    assert len(started) == 2
+    migrations = site.data_host.run("docker service ps --quiet shop_migrate")
+    folder = contents(laptop.folder)
+    assert "An older server has made this plan" in laptop.install("--new-defaults", "--dry-run")
+    assert "add --yes" in laptop.skep("install", "--new-defaults", exits=1)
+    assert contents(laptop.folder) == folder
+
+    assert "switch to the defaults of 0.6" in laptop.install("--new-defaults")
+    marker = json.loads((laptop.folder / MARKER_FILE).read_text())
+    assert marker["defaults"] == "0.6"
+    assert marker["format"] == 3
+    assert "frozen" in laptop.skep("stack", "inspect", "shop")
+    assert "No changes" in laptop.install("--new-defaults")
+
+    (laptop.folder.parent / "copy.yaml").write_text(SHOP)
+    assert "would drop them" in laptop.skep("stack", "deploy", "-c", "../copy.yaml", "shop", exits=1)
+    laptop.skep("stack", "rollback", "shop", "--wait")
+    assert containers(site) == started
+    assert site.data_host.run("docker service ps --quiet shop_migrate") == migrations
+    site.check_logs()
