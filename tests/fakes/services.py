@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import WANTED_STATES, Service, Task, Volume
+from skep.model.engine import KILLED_CODE, WANTED_STATES, Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -48,6 +48,7 @@ class Orchestrator:
         self._swarm = swarm
         self._kernel = swarm.kernel
         self._services: dict[str, SimService] = {}
+        self.ignoring_sigterm: set[str] = set()
         self.stopping: dict[str, SimService] = {}
         """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
@@ -252,6 +253,10 @@ class Orchestrator:
         if not task.over:
             if _is_copy(service) and task.state == "running" and (node := self._swarm.nodes.get(task.node_id)):
                 task.exit_code = self._kernel.databases.stop_copy(node.host, json.loads(task.made_of)["ContainerSpec"])
+            if task.container_id and (node := self._swarm.nodes.get(task.node_id)):
+                code = KILLED_CODE if service.name in self.ignoring_sigterm else 0
+                attributes = {"com.docker.swarm.service.name": service.name, "exitCode": str(code)}
+                node.host.emit("container", "die", task.container_id, **attributes)
             task.state, task.message, task.since_s = "shutdown", "shutdown", self._kernel.clock.wall_s()
             self._end_container(task)
             if task.moved and self._is_watched(service, task):

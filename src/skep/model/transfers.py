@@ -149,7 +149,7 @@ class Transfer:
     `stack` is set if it is part of the backup or restore of a stack. It may then have several sources and targets, and
     gives no IDs for them. `lock` names the holder of the repository's lock, while the step waits for that.
     `freezeFault` says why a backup could not freeze its writers. It then stops them if it may, and otherwise fails.
-    `frozenSeconds` is its longest freeze.
+    `frozenSeconds` is its longest freeze. `killed` are the writers that Docker was seen to kill in its stop.
     """
 
     id: str
@@ -186,6 +186,7 @@ class Transfer:
     lock: str = ""
     freeze_fault: str = ""
     frozen_s: float = 0.0
+    killed: tuple[str, ...] = ()
 
     @property
     def is_active(self) -> bool:

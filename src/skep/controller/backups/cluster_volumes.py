@@ -24,7 +24,7 @@ from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.controller.workloads.swarm.stops import needs_stop, unended
-from skep.model.engine import ClusterKind, Container, EngineState, Node, Service
+from skep.model.engine import KILLED_CODE, ClusterKind, Container, EngineState, Node, Service
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.restic import HELPER_LABEL
@@ -342,6 +342,7 @@ class ClusterVolumes:
         )
         users = {name: workload.user for name, workload in declared.items()}
         container_ids = set()
+        killed = set()
         for container in containers:
             name = container.labels.get(WORKLOAD_LABEL) or self._adopter(container, declared)
             runs = container.state not in _ENDED
@@ -366,7 +367,9 @@ class ClusterVolumes:
                     f"container {container.name}", is_managed=False, is_active=runs, is_up=runs
                 )
             container_ids.add(container.id)
-        return TransferObservation(tuple(users.values()), container_ids, {source: ""})
+            if container.exit_code == KILLED_CODE:
+                killed.add(name)
+        return TransferObservation(tuple(users.values()), container_ids, {source: ""}, killed=killed)
 
     def _adopter(self, container: Container, workloads: Collection[str]) -> str:
         """The workload that has adopted a container, which therefore lacks skep's labels, or ""."""

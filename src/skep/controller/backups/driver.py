@@ -8,11 +8,12 @@ until its last job is removed.
 import asyncio
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.job_work import JobWork
+from skep.controller.backups.kill_watch import KillWatch
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
@@ -40,6 +41,7 @@ CLEAN_UP_S = 86_400.0
 class _Work(JobWork[StoredTransfer]):
     """The memory of a transfer's task. `observed_s` is the monotonic time at which it last observed the cluster."""
 
+    kills: KillWatch = field(kw_only=True)
     observed_s: float = -math.inf
 
 
@@ -65,6 +67,7 @@ class TransferDriver:
         self._event_log = event_log
         self._clock = clock
         self._wake = wake
+        self._supervisor = supervisor
         self._tasks = KeyedTasks(supervisor, "transfers", self._step, self._after_error)
         self._is_shared = False
         records.listeners.append(lambda cluster, volume: self._attend())
@@ -95,7 +98,7 @@ class TransferDriver:
         for stored in self._records.unfinished():
             key = _key(stored.transfer)
             if (work := self._tasks.get(key)) is None:
-                work = _Work(stored, self._clock)
+                work = _Work(stored, self._clock, kills=KillWatch(self._cluster_volumes, self._supervisor))
                 if self._is_shared:  # the last leader's request to create one of them may still arrive
                     work.doubt(*(job.name for job in (*stored.jobs, *stored.spent)))
                 self._tasks.start(key, work)
@@ -109,10 +112,12 @@ class TransferDriver:
         transfer = work.stored.transfer
         stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
         if stored is None or not stored.is_unfinished:
+            work.kills.close()
             return None
         stage = (stored.transfer.step, stored.transfer.state, stored.attempt, stored.serial, stored.jobs)
         work.begin_turn(stored, stage)
         async with asyncio.timeout(steps.STALL_S):
+            await work.kills.follow(stored)
             await self._turn(stored, work)
         return work.pause_s()
 
@@ -181,7 +186,8 @@ class TransferDriver:
             return TransferFacts(0.0, jobs=jobs)
         reports = await self._cluster_volumes.freezes.run(stored)  # the one call both starts and observes
         work.observed_s = self._clock.monotonic_s()
-        return TransferFacts(0.0, jobs=jobs, reports=reports, observed=await self._cluster_volumes.observe(stored))
+        observed = await self._cluster_volumes.observe(stored)
+        return TransferFacts(0.0, jobs=jobs, reports=reports, observed=work.kills.added_to(observed))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Add the facts that need no call: the time, the term, and the other transfers as they are right now."""

@@ -17,6 +17,7 @@ from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.model.upkeep import UpkeepRecord
+from skep.planner.backups.kills import kill_problems
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import (
     hold_problems,
@@ -98,6 +99,8 @@ class BackupProblems:
         for name, record in sorted(records.items()):
             policy = covered[name].policy if name in covered else None
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
+            if policy and policy.schedule:
+                problems += kill_problems(record.last_good)
         stacks = await self._policies.stacks()
         for name in sorted({*stacks, *(record.stack for record in self._stacks.all())}):
             problems += await self._of_stack(name, stacks.get(name))
@@ -118,7 +121,13 @@ class BackupProblems:
             kind: await self._start_of(STACK_SCHEDULES_PATH + schedule_name(name, kind), start)
             for kind, start in declared.items()
         }
-        return stack_problems(self._stacks.of(name), covered, starts, self._clock.wall_s())
+        record = self._stacks.of(name)
+        problems = stack_problems(record, covered, starts, self._clock.wall_s())
+        if covered and covered.members and covered.policy.schedule and (good := record.last_good):
+            of_volumes = self._records.of_stack(good.cluster, name)
+            of_set = (stored.transfer for stored in of_volumes if stored.set_id == good.set_id)
+            problems += kill_problems(next((transfer for transfer in of_set if transfer.killed), None))
+        return problems
 
     def _of_repository(self, record: UpkeepRecord, own: Sequence[Covered], now_s: float) -> Iterator[ProblemView]:
         """The problems of a repository. `own` are the volumes and stacks whose policy names it."""

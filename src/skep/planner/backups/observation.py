@@ -58,6 +58,7 @@ class TransferObservation:
     placement_fault: why the services could no longer follow their volumes to the target.
     dependants: the workloads that a stack's transfer stops because of `depends_on`. They are among the users.
     targets_lack_volumes: the targets' engines say that they have none of the volumes.
+    killed: the services with a container that was seen to end by SIGKILL.
     """
 
     users: Sequence[VolumeUser] = ()
@@ -70,6 +71,7 @@ class TransferObservation:
     placement_fault: str = ""
     dependants: tuple[Dependant, ...] = ()
     targets_lack_volumes: bool = False
+    killed: Collection[str] = ()
 
 
 def names_of(users: Iterable[VolumeUser]) -> str:

@@ -39,7 +39,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import dependency_order, freezes, safeguards
+from skep.planner.backups import dependency_order, freezes, kills, safeguards
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
@@ -74,10 +74,7 @@ UP_S = 3.0
 """The services must run this long on a new copy."""
 
 SLOW_STOP_S = 10.0
-"""A stop that lasts this long gets advice. It is Docker's default grace period.
-
-Exit codes cannot show a kill: Swarm deletes the tasks of a service without replicas as soon as they end.
-"""
+"""A stop that lasts this long gets advice. It is Docker's default grace period."""
 
 _SLOW_STOP_ADVICE = (
     ". Docker kills a program that ignores SIGTERM, which can leave files half written. "
@@ -174,6 +171,9 @@ def advance(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     after_deadline = expired(stored, facts.now_s)
     if after_deadline != stored:
         return after_deadline
+    if facts.observed and (killed := kills.new_kills(stored, facts.observed)):
+        stored = _with_view(stored, killed=(*stored.transfer.killed, *killed))
+        return _with_warning(stored, kills.kill_warning(killed))
     if facts.error:
         # To give up the pin would gain nothing, because no service could start without it.
         never_gives_up = step in (TransferStep.PIN, TransferStep.DONE)
