@@ -43,6 +43,11 @@ from skep.model.restic import (
 )
 from skep.planner.backups.restic_requests import service_body
 from skep.planner.backups.retention import surplus_backups
+from tests.contract.change_checks import (
+    a_read_of_changes_finds_each_missing_pack,
+    a_read_skips_only_what_its_base_has,
+    changes_of_any_name_are_read_singly,
+)
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, real_bed, saved, sim_bed
 from tests.contract.set_checks import (
@@ -293,6 +298,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     the_files_of_postgres_overrule_its_image,
     a_repository_that_is_made_anew_has_another_id,
     each_trouble_has_its_cause,
+    a_read_skips_only_what_its_base_has,
     an_unreachable_repository_is_not_named,
     every_step_can_be_repeated_by_another_server,
     a_stopped_job_gives_its_lock_back,
@@ -515,6 +521,8 @@ async def a_false_start_is_repeated_by_a_swarm(bed: RealBed) -> None:
 REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     a_copy_keeps_owners_modes_links_attributes_and_holes,
     a_read_finds_a_missing_tree_that_the_cache_hides,
+    changes_of_any_name_are_read_singly,
+    a_read_of_changes_finds_each_missing_pack,
     a_slow_read_shows_progress_and_can_be_stopped,
     plain_restic_gets_the_data_out,
     plain_restic_gets_a_set_out_and_may_tag_it,
@@ -530,7 +538,7 @@ REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
 
 QUICK = {
     "swarm": (last_passes_carry_writes_that_change_no_time, a_missing_volume_is_neither_saved_nor_created),
-    "engine": (a_copy_keeps_owners_modes_links_attributes_and_holes,),
+    "engine": (a_copy_keeps_owners_modes_links_attributes_and_holes, changes_of_any_name_are_read_singly),
 }
 
 

@@ -400,8 +400,9 @@ class _Job:
 
     def _read(self) -> Steps:
         found = yield from self._open_snapshot()
+        base = self._find(self.words[2]) if self.words[2:] else None
         yield from self._copy(found.content.size_bytes, "bytes_restored", reads_all=True)
-        self._require_packs(found)
+        self._require_packs(found, base.content.rows if base else ())
 
     def _restore(self) -> Steps:
         found = yield from self._open_snapshot()

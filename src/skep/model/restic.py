@@ -219,9 +219,13 @@ class CopyVolume:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Read and verify every byte of a snapshot, past the node's cache. Needs no lock. Ends with `Done`."""
+    """Read and verify every byte of a snapshot, past the node's cache. Needs no lock. Ends with `Done`.
+
+    base: a snapshot of the same volume that has just been read. The files that are the same in both may be skipped.
+    """
 
     snapshot: str
+    base: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +237,10 @@ class ListSnapshots:
 
 @dataclass(frozen=True, slots=True)
 class ListSets:
-    """List the sets that any cluster has saved of the stack, or of all stacks. Ends with `Listing`."""
+    """List the sets that any cluster has saved of the stack, or of all stacks. Ends with `Listing`.
+
+    The listing for one stack also has the drafts of all single volumes, since its restores may have left some.
+    """
 
     stack: str = ""
 

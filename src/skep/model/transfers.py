@@ -47,6 +47,10 @@ class TransferStep(StrEnum):
     """Wait until the repository can be locked, before a restore stops anything."""
     READ = "read"
     """Read the whole snapshot that is about to replace data."""
+    FIRST_SAVE = "first-save"
+    """Take a draft of the data that a restore will overwrite, while the services run. It may be torn."""
+    FIRST_READ_BACK = "first-read-back"
+    """Read that draft, so that only the later changes must be read during the stop."""
     MEASURE = "measure"
     """Look for data on the target."""
     SAVE = "save"
@@ -95,7 +99,16 @@ class TransferStep(StrEnum):
     """Record the result."""
 
 
-SAVING = frozenset({TransferStep.LOCK, TransferStep.SAVE, TransferStep.READ_BACK, TransferStep.KEEP})
+SAVING = frozenset(
+    {
+        TransferStep.LOCK,
+        TransferStep.FIRST_SAVE,
+        TransferStep.FIRST_READ_BACK,
+        TransferStep.SAVE,
+        TransferStep.READ_BACK,
+        TransferStep.KEEP,
+    }
+)
 """The steps that save the data that is about to be overwritten, so that it can be brought back."""
 
 
@@ -303,6 +316,7 @@ class TransferItem:
     was_partial: the target's copy was incomplete before this transfer, so the transfer is never undone to it.
     must_save: the target has data, or may have. `saved` is the snapshot of that data.
     is_read: the whole `snapshot` of a restore was read. `is_read_back` says the same of `saved`.
+    first_saved: the draft of the target's data from before a restore's stop. It is read back, and never restored.
     fill: the state of the target's copy. It is empty while that is untouched, and `partial` from before the first
         write. It ends as `pinned` once the pin names the copy, or as `undone` once the saved data is back.
     is_done: the present step has nothing more to do for it.
@@ -338,6 +352,7 @@ class TransferItem:
     is_done: bool = False
     is_read: bool = False
     is_read_back: bool = False
+    first_saved: str = ""
     is_running: bool = False
     target_id: str = ""
     target: str = ""

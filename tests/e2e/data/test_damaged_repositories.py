@@ -72,11 +72,11 @@ def test_missing_or_rotten_packs_cost_no_row_and_no_old_copy(shop: Shop, tmp_pat
     pack.unlink()
     assert (fails_at(shop, "is damaged", "restore", "--yes"), shop.verify()) == ("read", server)
     await_problem(shop, "backups may be unreadable")
-    assert fails_at(shop, "is damaged", "restore", *older) == "read-back"
+    assert fails_at(shop, "is damaged", "restore", *older) == "first-read-back"
 
     middle = len(whole) // 2
     pack.write_bytes(whole[:middle] + bytes(64) + whole[middle + 64 :])
-    assert fails_at(shop, "add --no-save", "restore", *older) == "read-back"
+    assert fails_at(shop, "add --no-save", "restore", *older) == "first-read-back"
     docker("exec", away.id, "docker", "volume", "create", VOLUME)
     docker("cp", f"{home.id}:{UPLOAD}", str(tmp_path))
     docker("cp", str(tmp_path / "upload"), f"{away.id}:{UPLOAD}")

@@ -488,8 +488,9 @@ PLANS = {
         0,
         [
             "check that snapshot b1 can be read",
-            "stop db",
             "save the present data of data on a, and read it back",
+            "stop db",
+            "save that data again, and read back the changes",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on a",
             "start db on a",
             f"loss: the data of volume data on a is replaced by that of {THEN}",

@@ -20,7 +20,7 @@ async def test_an_unreadable_backup_stops_nothing(shop):
 
 
 @pytest.mark.parametrize(
-    ("fault", "step"), [("is damaged", TransferStep.READ_BACK), ("accepts no writes", TransferStep.LOCK)]
+    ("fault", "step"), [("is damaged", TransferStep.FIRST_READ_BACK), ("accepts no writes", TransferStep.LOCK)]
 )
 def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step: TransferStep):
     async def test(shop):
@@ -43,6 +43,24 @@ def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step
         assert ((await shop.result()).state, "newer" in shop.content(source).rows) == ("succeeded", False)
 
     with_shop(test)()
+
+
+@with_shop
+async def test_a_change_after_the_draft_is_read_before_the_first_write(shop):
+    source, _ = await shop.open()
+    await shop.do(BACKUP)
+    await shop.start(RESTORE, force=True)
+    await shop.reach(TransferStep.FIRST_READ_BACK)
+    [draft] = shop.restic.repository.tagged("skep.draft")
+    assert draft.content.torn
+    assert draft.id not in str(await shop.core.transfers.history(VOLUME))
+    shop.restic.write(source.host, VOLUME, "late", mapped=True)
+    shop.restic.repository.lost_rows = {"late"}
+    done = await shop.result()
+    assert done.failed_step is TransferStep.READ_BACK
+    assert done.saved_snapshot == ""
+    assert "late" in shop.content(source).rows
+    assert shop.restic.repository.tagged("skep.draft") == []
 
 
 @with_shop

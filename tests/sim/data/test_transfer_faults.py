@@ -28,7 +28,6 @@ CASES = [
     for step in steps_of(kind)
     for fault in FAULTS
     if kind is MOVE or fault != "source dies"  # the others have one node
-    if (kind, step) != (RESTORE, TransferStep.TIDY)  # a restore leaves no draft to discard
 ]
 
 
@@ -51,6 +50,7 @@ def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: 
         await shop.start(kind, node=target.id, force=True)
         await shop.reach(step)
         if step in (
+            TransferStep.FIRST_SAVE,
             TransferStep.SAVE,
             TransferStep.FIRST_BACKUP,
             TransferStep.FIRST_RESTORE,

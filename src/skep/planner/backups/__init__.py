@@ -25,7 +25,7 @@ Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, 
 - `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
 - `kills.py` reports the writers that a stop has killed.
 - `records.py` keeps each volume's stored document, and `marks.py` corrects it if the store has gone back in time.
-- `restic_requests.py`, `restic_output.py` and `restic_tags.py` alone know restic's commands, output and tags.
+- The modules `restic_*.py` alone know restic's commands, output and tags.
 - `members.py`, `policy_checks.py` and `rollbacks.py` deal with backup policies.
 - `retention.py` says which backups `keep` covers, and `clocks.py` which ones a wrong clock has dated.
 - `upkeep.py`, `repository_health.py` and `new_secrets.py` look after repositories. `problems.py` reports what is wrong.

@@ -11,7 +11,14 @@ from skep.model.restic import Order, SnapshotKind
 from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 
 BACKUPS = frozenset(
-    {TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.BACKUP, TransferStep.DRAFT, TransferStep.STAGED_BACKUP}
+    {
+        TransferStep.FIRST_SAVE,
+        TransferStep.SAVE,
+        TransferStep.FIRST_BACKUP,
+        TransferStep.BACKUP,
+        TransferStep.DRAFT,
+        TransferStep.STAGED_BACKUP,
+    }
 )
 """The steps that take a snapshot. Their jobs share the repository's lock."""
 RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, TransferStep.UNDO})
@@ -34,8 +41,15 @@ def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJo
     transfer = stored.transfer
     step = transfer.step
     name = f"skep-{transfer.kind}-{owner_of(stored)}-{serial}"
+    return StoredJob(name, step, item.volume, _job_node(stored, item), _job_snapshot(step, item))
+
+
+def _job_snapshot(step: TransferStep, item: TransferItem) -> str:
+    """The ID of the snapshot on which a step's job works, if it needs one."""
+    if step is TransferStep.FIRST_READ_BACK:
+        return item.first_saved
     uses_saved_data = step in (TransferStep.READ_BACK, TransferStep.KEEP, TransferStep.UNDO)
-    return StoredJob(name, step, item.volume, _job_node(stored, item), item.saved if uses_saved_data else item.snapshot)
+    return item.saved if uses_saved_data else item.snapshot
 
 
 def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
@@ -82,6 +96,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     if step is TransferStep.STAGED_BACKUP:
         action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored), image=item.image)
         action = replace(action, staged=staged_name(owner_of(stored), volume), draft=job.snapshot)
+    elif step is TransferStep.FIRST_SAVE:
+        action = restic.Backup(volume)
     elif step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
@@ -92,8 +108,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         source = other if other and step is TransferStep.RESTORE else volume
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
-    elif step in (TransferStep.READ, TransferStep.READ_BACK):
-        action = restic.Read(job.snapshot)
+    elif step in (TransferStep.READ, TransferStep.FIRST_READ_BACK, TransferStep.READ_BACK):
+        action = restic.Read(job.snapshot, base=item.first_saved if step is TransferStep.READ_BACK else "")
     elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
     elif step is TransferStep.CONFIRM:

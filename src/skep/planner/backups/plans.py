@@ -747,13 +747,20 @@ def _restore_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
     for item in overwritten_items(stored):
         if item.snapshot:
             yield f"check that snapshot {item.snapshot[:ID_SHOWN]} can be read"
-    if services:
-        yield f"stop {services}"
     yield from _save_lines(stored)
+    if services:
+        yield from restore_stop_lines(stored, services)
     for item in stored.items:
         if item.snapshot:
             snapshot = f"snapshot {item.snapshot[:ID_SHOWN]} of {time_text(item.snapshot_s)}"
             yield f"restore {snapshot} from repository {item.repository} into volume {item.volume} on {target}"
+
+
+def restore_stop_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
+    """The plan's sentences for the stop of a restore, up to its first write."""
+    yield f"stop {services}"
+    if TransferStep.SAVE in stored.steps and overwritten_items(stored):
+        yield "save that data again, and read back the changes"
 
 
 def _copy_lines(stored: StoredTransfer, services: str) -> Iterator[str]:

@@ -29,6 +29,8 @@ _STEPS = {
     TransferStep.CONSTRAIN: "pinning it to {source} first",
     TransferStep.LOCK: "waiting for the lock of repository {repository}",
     TransferStep.READ: "checking that the snapshot can be read",
+    TransferStep.FIRST_SAVE: "saving the current data on {target} before the stop",
+    TransferStep.FIRST_READ_BACK: "checking before the stop that the saved data can be read",
     TransferStep.MEASURE: "looking for data on {target}",
     TransferStep.SAVE: "saving the present data on {target}",
     TransferStep.READ_BACK: "checking that the saved data can be read",

@@ -14,6 +14,7 @@ from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
+from skep.planner.backups.restic_changes import CHANGES_FOLDER, READ_CHANGES
 from skep.planner.backups.restic_tags import (
     DUMPS,
     KIND_TAGS,
@@ -66,6 +67,7 @@ report() {{
         echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
     done &)
 }}
+{READ_CHANGES}
 case $1 in
 measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
@@ -87,6 +89,11 @@ copy-volume)
 read)
     export RESTIC_CACHE_DIR={_EMPTY_CACHE}
     report restic
+    if [ -n "$3" ]; then
+        read_changes "$2" "$3"; code=$?
+        rm -rf {CHANGES_FOLDER}
+        [ $code != 0 ] || exit 0
+    fi
     call stats --no-lock --mode=raw-data "$2" && call dump --no-lock "$2" / >/dev/null; exit;;
 restore)
     if [ -n "$(find {VOLUMES} -type f -links +1 2>/dev/null | head -n 1)" ]; then
@@ -307,7 +314,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]
         case restic.ListSets(stack):
-            tags = [STACK_TAG + stack] if stack else [SEAL_TAG, *(KIND_TAGS[kind] for kind in PART_KINDS)]
+            of_stack = [STACK_TAG + stack, KIND_TAGS[SnapshotKind.DRAFT]]
+            tags = of_stack if stack else [SEAL_TAG, *(KIND_TAGS[kind] for kind in PART_KINDS)]
             return ["snapshots", "--no-lock", *(f"--tag={tag}" for tag in tags)]
         case restic.Forget(snapshots):
             return ["forget", *snapshots]
@@ -324,8 +332,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
             folder = DUMPS if action.is_dump else VOLUMES
             return ["restore", f"{snapshot}:{folder}", f"--target={folder}", overwrite, *options]
-        case restic.Read(snapshot):
-            return ["read", snapshot]
+        case restic.Read(snapshot, base):
+            return ["read", snapshot, *([base] if base else [])]
         case restic.ListSnapshots(volume):
             return ["snapshots", "--no-lock", *([f"--tag={VOLUME_TAG}{volume}"] if volume else [])]
         case restic.Prune():

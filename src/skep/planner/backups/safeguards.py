@@ -5,7 +5,7 @@ A check that returns text gives the reason why the transfer must fail or wait, a
 
 from collections.abc import Collection, Iterable, Sequence
 
-from skep.model.restic import Space
+from skep.model.restic import Listing, SnapshotKind, Space
 from skep.model.transfers import StoredTransfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups.observation import TransferObservation, names_of, watched_nodes
 from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES
@@ -152,6 +152,19 @@ def repository_conflict(
         if has_it_alone or has_reserved_it or (needs_it_alone and _needs_shared_lock(other)):
             return f"waiting for {subject_of(other.transfer)} in repository {repository}"
     return ""
+
+
+def abandoned_drafts(
+    listing: Listing, cluster: str, volumes: Collection[str], unfinished: Iterable[StoredTransfer]
+) -> list[str]:
+    """The IDs of the drafts of these volumes that their transfers have failed to discard.
+
+    `unfinished` are the transfers as of after the listing. Each may need a draft whose ID it has yet to learn.
+    """
+    idle = set(volumes).difference(item.volume for stored in unfinished for item in stored.items)
+    own = (found for found in listing.snapshots if (found.cluster, found.origin) == (cluster, listing.origin))
+    drafts = (found for found in own if found.kind is SnapshotKind.DRAFT and not found.part_of)
+    return [draft.id for draft in drafts if draft.volume in idle]
 
 
 def _needs_shared_lock(stored: StoredTransfer) -> bool:

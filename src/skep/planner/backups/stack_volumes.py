@@ -344,11 +344,11 @@ def _restore_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str
     """The plan's sentences for a restore. `order` has the services that it stops, in the order of their start."""
     overwritten = plans.overwritten_items(stored)
     yield from (f"check that the snapshot of {item.volume} can be read" for item in overwritten if not item.is_dump)
-    if order:
-        yield f"stop {', '.join(reversed(order))}"
     if TransferStep.SAVE in stored.steps:
         for item in overwritten:
             yield f"save the present data of {item.volume} on {item.target}, and read it back"
+    if order:
+        yield from plans.restore_stop_lines(stored, ", ".join(reversed(order)))
     for item in stored.items:
         of_dump = "load the dump" if item.is_new else "copy the loaded files"
         action = of_dump if item.is_dump else f"restore snapshot {item.snapshot[:ID_SHOWN]}"

@@ -15,7 +15,7 @@ finally "pinned" (the services use it) or "undone" (the saved data is back). `mo
 Four rules keep the data, with the checks of `safeguards.py`:
 
 - Data is overwritten only after it was saved and read back, unless the user asks for `--no-save`. Before a restore
-  overwrites data, it reads the wanted snapshot too.
+  overwrites data, it reads the wanted snapshot too. It reads most of the saved data before the stop, from a draft.
 - A snapshot counts only if the services were seen stopped from before its start until after its end, unless the user
   asks for `while: running`. `freezes.py` has the rule for `while: frozen`.
 - The pin, which ties services to a node, moves only to a copy that was seen complete, and that no job can still write.
@@ -85,7 +85,9 @@ _STEP_NAMES = {
     TransferKind.MOVE: (
         "measure save read-back first-backup first-restore wait stop backup restore pin start confirm tidy"
     ),
-    TransferKind.RESTORE: "lock read wait stop measure save read-back restore pin start tidy",
+    TransferKind.RESTORE: (
+        "lock read first-save first-read-back wait stop measure save read-back restore pin start tidy"
+    ),
 }
 """The steps of two kinds, which `TransferStep` explains. A first pass before the stop keeps the outage short."""
 
@@ -664,6 +666,8 @@ def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
         TransferStep.INIT: not stored.has_repository,
         TransferStep.LOCK: item.must_save,
         TransferStep.READ: comes_from_snapshot and overwrites_data and not item.is_read,
+        TransferStep.FIRST_SAVE: overwrites_data,
+        TransferStep.FIRST_READ_BACK: bool(item.first_saved),
         TransferStep.MEASURE: gets_data and is_worth_saving(stored, item),
         TransferStep.SAVE: overwrites_data,
         TransferStep.READ_BACK: bool(item.saved) and not item.is_read_back,
@@ -685,7 +689,8 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """List jobs for the pending volumes, once their targets and the repository are free. The driver creates them."""
     step = stored.transfer.step
     pending = _pending_items(stored)
-    if not pending:
+    spares_no_outage = step is TransferStep.FIRST_SAVE and not stopped_services(stored, _observation(facts))
+    if not pending or spares_no_outage:
         return _next_step(stored, facts.now_s)
     if step in RESTORES and (reads := _missing_reads(stored)):
         return _next_step(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
@@ -701,7 +706,9 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         return wait
     takes_lock = step in BACKUPS or step in ON_REPOSITORY
     if takes_lock and (conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created)):
-        return Wait(conflict)
+        # A restore that cannot end would block its own undo.
+        is_restore_over = step is TransferStep.TIDY and stored.transfer.kind is TransferKind.RESTORE
+        return Wait(conflict, STUCK_S if is_restore_over else math.inf)
     return _with_new_jobs(stored, pending[:1] if step in ON_REPOSITORY else pending)
 
 
@@ -776,6 +783,8 @@ def _after_snapshot(stored: StoredTransfer, job: StoredJob, snapshot: Snapshot) 
     """Note the snapshot that a job has taken or confirmed. To confirm one gives it a new ID."""
     volume = job.volume
     is_shown = volume == stored.items[0].volume  # users see the snapshots of the first volume
+    if job.step is TransferStep.FIRST_SAVE:
+        return _with_item(stored, volume, first_saved=snapshot.id)
     if job.step in (TransferStep.SAVE, TransferStep.KEEP):
         stored = _with_item(stored, volume, saved=snapshot.id)
         if is_shown and job.step is TransferStep.KEEP:
@@ -814,6 +823,8 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
     if cause is Cause.INCOMPLETE and step in (TransferStep.FIRST_BACKUP, TransferStep.DRAFT):
         # Files come and go while the services run. Without this pass, the next one reads them all.
         return _with_item(stored, job.volume, is_done=True)
+    if cause in (Cause.INCOMPLETE, Cause.NO_VOLUME) and step is TransferStep.FIRST_SAVE:
+        return _with_item(stored, job.volume, is_done=True)  # without a draft, READ_BACK reads everything
     could_run_elsewhere = step in ON_REPOSITORY and bool(job.node) and stored.on_swarm  # these steps need no volume
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and could_run_elsewhere:
         return replace(stored, is_anywhere=True)
