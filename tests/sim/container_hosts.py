@@ -76,7 +76,7 @@ class AloneHost(Host):
         """Whatever changes a container says so; that is when its image does what it does."""
         if action == "start":
             self._live(self.containers[id])
-        elif action == "die":
+        elif action == "die" and id in self.containers:  # a task's container is not among them
             self._close(self.containers[id])
         self._remember()
         if not self.kernel.happens(self.events_lost):
