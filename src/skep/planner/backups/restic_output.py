@@ -61,7 +61,7 @@ _WORDS = {
 }
 _DAMAGE = re.compile(
     r"repository contains errors|packs from index missing|ciphertext verification failed|invalid data returned"
-    r"|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
+    r"|nonce is invalid|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
 )
 _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: no such file or directory")
 """The error for a file that was deleted during a backup.
