@@ -17,6 +17,11 @@ _SERVERS: dict[str, Server] = {
 }
 """By the last part of an image's name, its server."""
 
+_OFFICIAL_LAYOUT = re.compile(
+    r"(.*/library/)?(postgres|mariadb)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
+)
+_OWN_LAYOUT = re.compile(r"(^|/)(bitnami[a-z]*/|linuxserver/|timescaledb-ha:)|:.*-bitnami")
+
 _PG_TAG = re.compile(r"(?:^|-)pg(\d\d)(?!\d)")
 """The version in the tags of an extension's images, such as `0.8.1-pg17`. Their first number is the extension's."""
 
@@ -39,6 +44,16 @@ def server_in(image: str) -> Server:
     if _PG_TAG.search(_tag_of(image)):
         return "postgres"
     return _SERVERS.get(repository(image).rpartition("/")[2], "")
+
+
+def has_own_layout(image: str) -> bool:
+    """Whether an image is known to keep its data elsewhere than the official image of its server."""
+    return bool(_OWN_LAYOUT.search(f"{repository(image)}:{_tag_of(image)}"))
+
+
+def has_official_layout(image: str) -> bool:
+    """Whether an image is known to keep its data where the official one does. Of most images, neither is known."""
+    return bool(_OFFICIAL_LAYOUT.fullmatch(repository(image))) and not has_own_layout(image)
 
 
 def major_of(image: str) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from skep.model.database_images import major_of, server_in
+from skep.model.database_images import has_official_layout, has_own_layout, major_of, server_in
 
 Database = Literal["", "postgres", "mariadb"]
 """The values of `x-skep.database`. Empty for a service without that key."""
@@ -64,10 +64,12 @@ class DataFolder:
 
     volume: the `VOLUME` of the image, or empty if that is unknown. Docker puts an anonymous volume there, unless the
         service has a mount at exactly this path.
+    is_certain: the service names the path, or its image is known to use it. No message may advise any other path.
     """
 
     path: str
     volume: str
+    is_certain: bool
 
     @property
     def mount_point(self) -> str:
@@ -85,17 +87,39 @@ def data_folder(
     database: Database, image: str, variables: Mapping[str, str], words: Sequence[str], targets: Collection[str]
 ) -> DataFolder:
     """Find the folder of a service's data. `words` are its command, and `targets` the paths of its mounts."""
+    default = _official_folder(database, image, targets)
+    named = _option(words, "--datadir") if database == "mariadb" else variables.get("PGDATA")
+    return DataFolder(posixpath.normpath(named), default.volume, is_certain=True) if named else default
+
+
+def _official_folder(database: Database, image: str, targets: Collection[str]) -> DataFolder:
+    """The folder that the official image of the same version uses."""
+    is_certain = has_official_layout(image) and server_in(image) == database
     if database == "mariadb":
-        return DataFolder(posixpath.normpath(_option(words, "--datadir") or _MARIADB_DATA), _MARIADB_DATA)
+        return DataFolder(_MARIADB_DATA, _MARIADB_DATA, is_certain)
     major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
     if not major:  # the mounts must tell the version, and a drill shows whether they are right
         versioned = (path for path in sorted(targets) if re.fullmatch(rf"{_POSTGRES_HOME}/\d+(/docker)?", path))
-        default = DataFolder(next(versioned, _POSTGRES_DATA), "")
-    elif major < _MOVED_IN:
-        default = DataFolder(_POSTGRES_DATA, _POSTGRES_DATA)
-    else:
-        default = DataFolder(f"{_POSTGRES_HOME}/{major}/docker", _POSTGRES_HOME)
-    return DataFolder(posixpath.normpath(variables.get("PGDATA") or default.path), default.volume)
+        return DataFolder(next(versioned, _POSTGRES_DATA), "", is_certain=False)
+    if major < _MOVED_IN:
+        return DataFolder(_POSTGRES_DATA, _POSTGRES_DATA, is_certain)
+    return DataFolder(f"{_POSTGRES_HOME}/{major}/docker", _POSTGRES_HOME, is_certain)
+
+
+def suitable_database(
+    image: str, variables: Mapping[str, str], words: Sequence[str], mounts: Mapping[str, str]
+) -> Database:
+    """The `x-skep.database` that a service could add without any other change, or "".
+
+    `mounts` has the named volume at the path of each mount, or "" for a mount of another kind.
+    """
+    database = next((database for database in RECIPES if database == server_in(image)), None)
+    if database is None or login_fault(database, variables):
+        return ""
+    folder = data_folder(database, image, variables, words, mounts)
+    if has_own_layout(image) and not folder.is_certain:
+        return ""
+    return database if mounts.get(folder.holder(mounts)) else ""
 
 
 def is_within(path: str, folder: str) -> bool:

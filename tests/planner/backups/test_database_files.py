@@ -8,7 +8,15 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.database_images import major_of, server_in
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.planner.backups.database_files import Mismatch, can_read, database_volumes, set_mismatches, upgrade_notes
+from skep.planner.backups.database_files import (
+    Mismatch,
+    can_read,
+    database_volumes,
+    file_notes,
+    set_mismatches,
+    upgrade_notes,
+)
+from skep.planner.backups.members import Member
 from skep.planner.backups.policy_checks import policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_notes
 from tests.specs.compose.reading import read
@@ -16,9 +24,10 @@ from tests.specs.compose.reading import read
 A = "@sha256:" + "a" * 64
 B = "@sha256:" + "b" * 64
 PGDATA = "/var/lib/postgresql/data"
+LOGIN = "environment: {POSTGRES_PASSWORD: a, MARIADB_ROOT_PASSWORD: a}"
 
 
-def stack(image: str, path: str = PGDATA, policy: str = "offsite", own: str = "{}", more: str = "") -> StackSpec:
+def stack(image: str, path: str = PGDATA, policy: str = "offsite", own: str = "{}", more: str = LOGIN) -> StackSpec:
     service = f"{{image: '{image}', volumes: ['data:{path}'], {more}}}"
     text = f"x-skep: {{backup: {policy}}}\nservices: {{db: {service}}}\nvolumes: {{data: {own}}}"
     return StackSpec("st", read(text).contents)
@@ -122,6 +131,26 @@ def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:
     assert "{database: mariadb}" in notes(stack("mariadb:11.8", "/var/lib/mysql"))
     assert "move the volume's `backup`" in notes(stack("postgres:17", own="{x-skep: {backup: offsite}}"))
     assert "database:" not in notes(stack("gitea/gitea", "/data")) + notes(stack("mysql:8.4", "/var/lib/mysql"))
+
+
+@pytest.mark.parametrize(
+    ("image", "path", "more"),
+    [
+        ("bitnami/postgresql:17", "/bitnami/postgresql", LOGIN),
+        ("bitnami/mariadb:11.8", "/bitnami/mariadb", LOGIN),
+        ("timescale/timescaledb-ha:pg17", PGDATA, LOGIN),
+        ("postgres:18", PGDATA, LOGIN),
+        ("mariadb:11.8", "/var/lib/mysql", "environment: {MARIADB_RANDOM_ROOT_PASSWORD: 1}"),
+    ],
+)
+def test_a_plan_suggests_no_recipe_that_does_not_fit(image: str, path: str, more: str) -> None:
+    assert "database:" not in notes(stack(image, path, more=more))
+
+
+def test_a_frozen_server_gets_no_note() -> None:
+    workloads = specs(stack("postgres:17"))
+    assert [*file_notes([Member("st_data", "stopped")], workloads)]
+    assert not [*file_notes([Member("st_data", "frozen")], workloads)]
 
 
 def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_drill() -> None:

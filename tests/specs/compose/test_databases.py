@@ -7,6 +7,7 @@ import pytest
 
 from skep.model.spec import StackSpec
 from skep.specs.canonical import from_json, to_json
+from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.reader import create_requests
 from tests.planner.sets.test_policy_checks import faults, promise
 from tests.specs.compose.reading import errors, read
@@ -79,6 +80,46 @@ def test_the_volume_is_found_as_the_official_images_do(keys: dict[str, Any]) -> 
 def test_a_file_is_refused_without_the_volume_or_with_commands(keys: dict[str, Any], words: str) -> None:
     [error] = errors(file(**keys))
     assert words in str(error)
+
+
+def advised(**keys: Any) -> str:
+    return database_to_advise(stack(**keys | {"x-skep": {}}).contents.services[0].body)
+
+
+@pytest.mark.parametrize(
+    ("image", "path", "database"),
+    [
+        ("timescale/timescaledb-ha:pg17", "/home/postgres/pgdata", "postgres"),
+        ("timescale/timescaledb:2.19.3-pg17-bitnami", "/bitnami/postgresql", "postgres"),
+        ("bitnami/postgresql:17", "/bitnami/postgresql", "postgres"),
+        ("bitnamilegacy/mariadb:11.8", "/bitnami/mariadb", "mariadb"),
+        ("lscr.io/linuxserver/mariadb", "/config", "mariadb"),
+        ("vendor/postgres:17", "/pgdata", "postgres"),
+        ("postgres:latest", "/data", "postgres"),
+    ],
+)
+def test_an_unknown_data_folder_is_never_guessed(image: str, path: str, database: str) -> None:
+    login = {"POSTGRES_PASSWORD": "a", "MARIADB_ROOT_PASSWORD": "a"}
+    keys = {"image": image, "volumes": [f"data:{path}"], "environment": login, "x-skep": {"database": database}}
+    assert advised(**keys) == ""
+    [error] = errors(file(**keys))
+    assert "does not know where this image keeps its data" in str(error)
+    assert "/var/lib" not in str(error)
+
+
+def test_another_vendors_image_is_accepted_with_its_folder_named() -> None:
+    variables = {"POSTGRES_PASSWORD": "a", "PGDATA": "/home/postgres/pgdata/data"}
+    keys = {
+        "image": "timescale/timescaledb-ha:pg17",
+        "volumes": ["data:/home/postgres/pgdata"],
+        "environment": variables,
+    }
+    assert advised(**keys) == "postgres"
+    assert "start empty" not in str(read(file(**keys)).warnings)
+
+
+def test_another_vendors_image_at_the_official_path_gets_a_warning() -> None:
+    assert "may start empty" in str(read(file(image="timescale/timescaledb-ha:pg17")).warnings)
 
 
 @pytest.mark.parametrize(

@@ -1,16 +1,17 @@
-"""Protects the files of database servers, which are whole only at rest, and suit only one major version.
+"""Protects the files of database servers, which must be copied at one instant, and suit only one major version.
 
 Under another version a server fails to start, or starts empty beside them. A restore therefore compares the image that
 wrote the files with the one that will read them. A dump has neither limit.
 """
 
+import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.builds import is_build
 from skep.model.database_images import major_of, server_in
-from skep.model.databases import is_within
+from skep.model.databases import is_within, suitable_database
 from skep.model.durations import time_text
 from skep.model.engine import Service
 from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
@@ -234,11 +235,14 @@ def refusal_of(
 
 
 def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iterator[str]:
-    """The risk of each volume whose files are read while in use, and the `database` that would save a server's stop."""
+    """The risk of each volume whose files are read while in use, and the `database` that would save a server's stop.
+
+    A frozen server needs no note: it does not stop, and recovers from the copy as from a crash.
+    """
     for member in (member for member in members if not member.dumped_by):
         if member.while_ == "running":
             yield _running_copy_note(member.volume, specs)
-        elif (spec := database_of(member.volume, specs)) and (line := _dump_line(spec)):
+        elif member.while_ == "stopped" and (spec := database_of(member.volume, specs)) and (line := _dump_line(spec)):
             yield f"to back up {spec.name} without stopping it, use {line}"
 
 
@@ -257,9 +261,10 @@ def _running_copy_note(volume: str, specs: Iterable[WorkloadSpec]) -> str:
 
 
 def _dump_line(spec: WorkloadSpec) -> str:
-    """The setting with which skep would dump this workload, or "" if it has no recipe for it."""
-    server = server_in(spec.image)
-    if spec.stack is None or spec.stack.options.dump_of or server not in ("postgres", "mariadb"):
+    """The setting with which skep would dump this workload, or "" if a plan would refuse it."""
+    mounts = {posixpath.normpath(mount.target): mount.source if mount.type == "volume" else "" for mount in spec.mounts}
+    server = suitable_database(spec.image, dict(spec.env), (*spec.command, *spec.args), mounts)
+    if spec.stack is None or spec.stack.options.dump_of or not server:
         return ""
     line = f"`x-skep: {{database: {server}}}` on service {spec.stack.service}"
     has_own_policy = any(mount.backup for mount in spec.mounts if mount.source in database_volumes(spec))

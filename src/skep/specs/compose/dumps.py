@@ -3,8 +3,10 @@
 import posixpath
 import re
 from dataclasses import replace
+from typing import NamedTuple
 
-from skep.model.databases import RECIPES, data_folder
+from skep.model.database_images import has_own_layout
+from skep.model.databases import RECIPES, Database, DataFolder, data_folder, suitable_database
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
 from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
@@ -62,17 +64,54 @@ def with_database(options: ServiceOptions, service: Section, body: JsonObject, n
     own = service.section(EXTENSION)
     if not (database := own.get("database")):
         return options
+    server = _server_of(body)
+    folder = data_folder(database, *server)
+    volume = server.mounts.get(folder.holder(server.mounts))
+    if not volume:
+        namespace.report.error(own.at("database"), _no_volume(database, folder))
+        return options
+    if has_own_layout(server.image) and not folder.is_certain:
+        risk = f"each new container may start empty, because this image does not keep its data in {folder.path}"
+        advice = "Dump the data, and then mount the volume as the image's manual says"
+        namespace.report.warn(own.at("database"), f"{risk}. {advice}")
+    return replace(options, database=database, dump_of=volume)
+
+
+def database_to_advise(body: JsonObject) -> Database:
+    """The `database` that the service of this request could add without any other change, or ""."""
+    return suitable_database(*_server_of(body))
+
+
+class _Server(NamedTuple):
+    """The parts of a service that tell where its data is, as `suitable_database` takes them."""
+
+    image: str
+    variables: dict[str, str]
+    words: list[str]
+    mounts: dict[str, str]
+
+
+def _server_of(body: JsonObject) -> _Server:
     container = object_at(body, "TaskTemplate", "ContainerSpec")
     variables = dict(str(entry).partition("=")[::2] for entry in list_at(container, "Env"))
     words = [str(word) for key in ("Command", "Args") for word in list_at(container, key)]
-    mounts = {posixpath.normpath(str(one.get("Target"))): one for one in map(object_at, list_at(container, "Mounts"))}
-    folder = data_folder(database, str(container.get("Image", "")), variables, words, mounts)
-    mount = mounts.get(folder.holder(mounts), {})
-    if mount.get("Type") != "volume" or not mount.get("Source"):
+    mounts = {}
+    for mount in map(object_at, list_at(container, "Mounts")):
+        volume = mount.get("Source", "") if mount.get("Type") == "volume" else ""
+        mounts[posixpath.normpath(str(mount.get("Target")))] = str(volume)
+    return _Server(str(container.get("Image", "")), variables, words, mounts)
+
+
+def _no_volume(database: Database, folder: DataFolder) -> str:
+    """The error of a `database` whose volume is not found. A volume at a guessed path would lose the data."""
+    if folder.is_certain:
         advice = f"Mount one at {folder.mount_point}. If the server already has data, that would hide it: dump it first"
-        namespace.report.error(own.at("database"), f"the data in {folder.path} is in no named volume. {advice}")
-        return options
-    return replace(options, database=database, dump_of=str(mount["Source"]))
+        return f"the data in {folder.path} is in no named volume. {advice}"
+    setting = "PGDATA" if database == "postgres" else "--datadir"
+    return (
+        "skep does not know where this image keeps its data. Remove `database`, and a backup copies the files of its "
+        f"volumes. If the image starts like the official one, you can instead set {setting} to its current data folder"
+    )
 
 
 def _check_commands(own: Section, report: Report) -> None:
