@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 from typing import Any, cast
 
 from skep.controller.operations.logs.connections import LogConnections
-from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.operations.logs.saved import SavedOutput
+from skep.controller.operations.logs.stream import ReadSaved, WorkloadLogs
 from skep.controller.operations.node_engines import NoNodeEndpointError, Replica, Replicas
 from skep.docker.connection import Connection, Request
 from skep.docker.logs import LogCalls
@@ -72,6 +73,10 @@ class LoggingContainer:
                 return
 
 
+async def _nothing_saved(*_: object) -> SavedOutput:
+    return SavedOutput()
+
+
 class LogCluster(LogCalls):
     """The `workloads`: their replica lookup, their engines and their connection in one object."""
 
@@ -89,9 +94,9 @@ class LogCluster(LogCalls):
         self.containers[id] = LoggingContainer(Replica(name, "prod", id, "running", node, self._created), tty)
         return self.containers[id]
 
-    def server(self) -> WorkloadLogs:
+    def server(self, read_saved: ReadSaved = _nothing_saved) -> WorkloadLogs:
         """The log streams of a server that has just started."""
-        return WorkloadLogs(cast("Replicas", self), self.connections(), self._clock)
+        return WorkloadLogs(cast("Replicas", self), self.connections(), self._clock, read_saved)
 
     def connections(self) -> LogConnections:
         return LogConnections(self._engine, self._manager)

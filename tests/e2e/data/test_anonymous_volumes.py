@@ -128,7 +128,11 @@ def test_the_files_of_an_image_do_not_count_and_a_backup_saves_the_log(shop: Sta
     skep.start()
     saved = skep.run("workload", "logs", "shop_app", "--previous", "--no-prefix").splitlines()
     assert saved == [*map(str, range(202, 1201)), "last evening"]
-    assert "last evening" not in skep.run("workload", "logs", "shop_app")
+    assert "last evening" in skep.run("workload", "logs", "shop_app")
+    day = skep.call("stack", "logs", "shop", "app", "--since", "24h", "--no-prefix")
+    assert day.stdout.splitlines()[: len(saved)] == saved
+    assert "output of shop_app.1 may be missing: a stop deleted the lines before" in day.stderr
+    assert day.returncode == 1
     assert "last evening" in skep.run("stack", "logs", "shop", "--previous", "--tail", "1")
 
 

@@ -179,8 +179,8 @@ class Core(Feature):
         self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)
         connections = LogConnections(engines.of_replica, clusters.manager)
-        self.logs = WorkloadLogs(self.replicas, connections, clock)
         self.previous_logs = PreviousLogs(world.log_files, catalog, self.replicas, connections, clock)
+        self.logs = WorkloadLogs(self.replicas, connections, clock, self.previous_logs.of_removed)
         self.run_logs = RunLogs(self.runs, connections, clock)
         self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
 

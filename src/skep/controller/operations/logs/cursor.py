@@ -6,7 +6,7 @@ on the server.
 
 import hashlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -64,6 +64,26 @@ class Position(msgspec.Struct, array_like=True, omit_defaults=True):
         else:
             self.stdout = mark
         return mark
+
+
+def lines_after(start: Position) -> Callable[[LogLine], bool]:
+    """A filter that drops the lines up to `start`. It then keeps all lines, even if the node's clock is set back."""
+    skipped = Position()
+    passed: set[bool] = set()  # the streams that are past their mark, each by its value of `stderr`
+
+    def is_new(line: LogLine) -> bool:
+        if line.stderr in passed:
+            return True
+        mark = start.mark(line)
+        if line.time_ns == mark.time_ns and mark.lines:
+            if skipped.advance(line).lines == mark.lines:
+                passed.add(line.stderr)
+            return False
+        if line.time_ns > mark.latest_ns or line.time_ns == mark.time_ns:
+            passed.add(line.stderr)
+        return line.stderr in passed
+
+    return is_new
 
 
 def cursor_key(container: str) -> bytes:

@@ -12,7 +12,7 @@ from copy import copy
 from dataclasses import dataclass
 
 from skep.controller.operations.logs.connections import LogConnections
-from skep.controller.operations.logs.cursor import Position
+from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.node_engines import Replica
 from skep.model.engine import EXITED_STATES
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
@@ -50,6 +50,11 @@ REMOVED = "a container was removed before its log was read to the end"
 NOT_FOUND = "the container was not found on node {node}"
 
 
+def source_of(replica: Replica) -> LogSource:
+    """The source of a replica's lines."""
+    return LogSource(replica.name, replica.node_name, replica.id[:12])
+
+
 def size_of(line: LogLine) -> int:
     """The approximate memory that a line takes, in bytes."""
     return len(line.text) + 150
@@ -75,7 +80,7 @@ class LogReader:
 
     def __init__(self, context: ReaderContext, replica: Replica, start: Position | None, in_backlog: bool) -> None:
         """If `start` is None, reading starts at the requested tail."""
-        self.source = LogSource(replica.name, replica.node_name, replica.id[:12])
+        self.source = source_of(replica)
         self.lines: deque[LogLine] = deque()
         self.in_backlog = in_backlog
         self.unreadable = False
@@ -287,7 +292,7 @@ class LogReader:
                     if follow:
                         return  # the next read decides whether lines are missing
                     self._context.warn(self._replica.name, ROTATED)
-                is_new = _after(start)
+                is_new = lines_after(start)
                 while lines:
                     yield list(filter(is_new, lines))
                     lines = await anext(log, None)
@@ -303,23 +308,3 @@ class LogReader:
         tails += [LogOptions(tail, follow=follow) for tail in SEARCH_TAILS if time_ns and tail > self._expected_lines]
         tails += [LogOptions(tail, since_ns, follow) for tail in LONG_TAILS if time_ns]
         return [*tails, LogOptions(None, since_ns, follow)]
-
-
-def _after(start: Position) -> Callable[[LogLine], bool]:
-    """A filter that drops the lines up to `start`. It then keeps all lines, even if the node's clock is set back."""
-    skipped = Position()
-    passed: set[bool] = set()  # the streams that are past their mark, each by its value of `stderr`
-
-    def is_new(line: LogLine) -> bool:
-        if line.stderr in passed:
-            return True
-        mark = start.mark(line)
-        if line.time_ns == mark.time_ns and mark.lines:
-            if skipped.advance(line).lines == mark.lines:
-                passed.add(line.stderr)
-            return False
-        if line.time_ns > mark.latest_ns or line.time_ns == mark.time_ns:
-            passed.add(line.stderr)
-        return line.stderr in passed
-
-    return is_new

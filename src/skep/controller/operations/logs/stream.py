@@ -2,7 +2,7 @@
 
 import asyncio
 import heapq
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from weakref import WeakValueDictionary
@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import Position, cursor_key, decode_cursor, encode_cursor
 from skep.controller.operations.logs.reader import BUFFER_BYTES, EXITED, REMOVED, LogReader, ReaderContext, size_of
-from skep.controller.operations.logs.saved import SavedOutput
+from skep.controller.operations.logs.saved import SavedOutput, SavedReader
 from skep.controller.operations.node_engines import Replica, Replicas, task_replica
 from skep.model.engine import Node, Task
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
@@ -37,6 +37,14 @@ NOT_STARTED = frozenset({"created", "preparing", "ready"})
 
 ListReplicas = Callable[[float], Awaitable[Sequence[Replica]]]
 """Lists a stream's replicas. It takes the maximum age of the list, in seconds."""
+
+ReadSaved = Callable[[Collection[str], LogOptions, Sequence[Replica]], Awaitable[SavedOutput]]
+"""Reads the output that stops have deleted, as `PreviousLogs.of_removed`."""
+
+_SAVED_KEY = b"saved"
+"""The cursor's key for the position in the saved lines. It is absent once all of them are sent."""
+
+_NOTHING_SAVED = SavedOutput()
 
 
 class _Listing:
@@ -97,7 +105,8 @@ class SavedLog:
 class WorkloadLogs:
     """Opens the log streams of a server."""
 
-    def __init__(self, replicas: Replicas, connections: LogConnections, clock: Clock) -> None:
+    def __init__(self, replicas: Replicas, connections: LogConnections, clock: Clock, read_saved: ReadSaved) -> None:
+        self._read_saved = read_saved
         self._replicas = replicas
         self._connections = connections
         self._clock = clock
@@ -114,12 +123,15 @@ class WorkloadLogs:
         except NotFoundError:
             if failed and name in self._rolled_back:
                 return self._rolled_back[name].output.part(options)
-            raise
+            if failed or not (await self._read_saved([name], LogOptions(), ())).lines:
+                raise
+            replicas = ()
         if failed:
             if (canary := self._canaries.get(name)) and canary.is_last_failure(replicas):
                 return canary.output.part(options)
             replicas = _last_failed(replicas)
-        log = MergedLog(self._connections, self._clock, options, replicas, positions)
+        saved = _NOTHING_SAVED if failed else await self._read_saved([name], options, replicas)
+        log = MergedLog(self._connections, self._clock, options, replicas, positions, saved)
         if options.follow:
             log.watch(lambda age_s: listing.get(age_s, missing_ok=True))
         return log
@@ -136,7 +148,9 @@ class WorkloadLogs:
             return [replica for part in found for replica in part]
 
         positions = decode_cursor(cursor) if cursor else None
-        log = MergedLog(self._connections, self._clock, options, await replicas(0.0), positions)
+        existing = await replicas(0.0)
+        saved = await self._read_saved(await workloads(), options, existing)
+        log = MergedLog(self._connections, self._clock, options, existing, positions, saved)
         if options.follow:
             log.watch(replicas)
         return log
@@ -195,8 +209,15 @@ class MergedLog:
         options: LogOptions,
         replicas: Sequence[Replica],
         positions: dict[bytes, Position | None] | None,
+        saved: SavedOutput = _NOTHING_SAVED,
     ) -> None:
-        """Start reading the replicas. `positions` are those of a cursor, or None for a new stream."""
+        """Start reading the replicas. `positions` are those of a cursor, or None for a new stream.
+
+        `saved` is the output of removed containers, sorted by time.
+        """
+        saved_start = Position() if positions is None else positions.pop(_SAVED_KEY, None)
+        self._saved = SavedReader(saved.lines, saved_start) if saved_start else SavedReader((), Position())
+        self._gaps = saved.warnings if positions is None else ()
         if positions is None:
             positions = {} if options.tail is None else dict.fromkeys(_with_logs(replicas))
         self._clock = clock
@@ -223,7 +244,7 @@ class MergedLog:
 
     @property
     def sources(self) -> list[LogSource]:
-        return [reader.source for reader in self._readers.values()]
+        return [*dict.fromkeys(self._saved.sources), *(reader.source for reader in self._readers.values())]
 
     def close(self) -> None:
         for task in self._tasks():
@@ -294,21 +315,27 @@ class MergedLog:
         for task in self._tasks():
             if task.done():
                 task.result()  # a bug in a task must not look like the end of its log
-        lines = _merge(readers)
-        cursor = encode_cursor(self._positions | {key: reader.position for key, reader in self._readers.items()})
-        last = all(reader.done for reader in readers) and (self._watcher is None or self._watcher.done())
+        lines = _merge([self._saved, *readers])
+        positions = self._positions | {key: reader.position for key, reader in self._readers.items()}
+        if self._saved.lines:
+            positions[_SAVED_KEY] = self._saved.position
+        cursor = encode_cursor(positions)
+        is_read = not self._saved.lines and all(reader.done for reader in readers)
+        last = is_read and (self._watcher is None or self._watcher.done())
         if not any(reader.in_backlog or reader.lines for reader in readers) and self._options.follow:
             is_busy = sum(size_of(line) for _, line in lines) > BUFFER_BYTES // 2
             self._next_batch_s = self._clock.monotonic_s() + (0.0 if is_busy else GATHER_S)
         if not (lines or self._warnings or last or cursor != self._cursor):
             return None
         warnings = [LogWarning(tuple(names), message) for message, names in self._warnings.items()]
+        warnings += self._gaps
         self._warnings = {}
+        self._gaps = ()
         self._cursor = cursor
         return LogBatch(lines, warnings, cursor, last)
 
 
-def _merge(readers: Sequence[LogReader]) -> list[tuple[LogSource, LogLine]]:
+def _merge(readers: Sequence[LogReader | SavedReader]) -> list[tuple[LogSource, LogLine]]:
     """Take lines in order of time, until the batch is full or a reader must fetch more of its backlog."""
     heads = sorted((reader.lines[0].time_ns, index) for index, reader in enumerate(readers) if reader.lines)
     merged = []
@@ -316,8 +343,9 @@ def _merge(readers: Sequence[LogReader]) -> list[tuple[LogSource, LogLine]]:
     while heads and size < BUFFER_BYTES:
         _, index = heapq.heappop(heads)
         reader = readers[index]
+        source = reader.source
         line = reader.take()
-        merged.append((reader.source, line))
+        merged.append((source, line))
         size += size_of(line)
         if reader.lines:
             heapq.heappush(heads, (reader.lines[0].time_ns, index))
