@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from skep.model import restic
+from skep.model.backup_sets import SetName
 from skep.model.restic import Cause, Done, JobFailure, JobState, Snapshot, SnapshotKind, Space
 from skep.model.transfers import (
     StoredJob,
@@ -17,7 +18,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import orders, steps
+from skep.planner.backups import orders, safeguards, steps
 from skep.planner.backups.observation import TransferObservation, VolumeUser
 from skep.planner.backups.steps import TransferFacts, Wait, advance
 
@@ -619,3 +620,19 @@ def test_an_abandoned_transfer_only_gives_up_its_jobs_and_its_stop() -> None:
     stored = steps.abandoned(COPYING, "no luck", NOW_S)
     check(stored, ERROR | {"step": "done", "failed_step": "backup", "is_halted": False, "ended_s": 10_000})
     assert (stored.jobs, stored.spent) == ((), COPYING.jobs)
+
+
+def test_only_own_drafts_of_idle_volumes_are_abandoned() -> None:
+    draft = replace(snapshot("left"), cluster="prod", origin="swarm")
+    other = replace(draft, id="other")
+    others = (
+        replace(other, kind=SnapshotKind.REPLACED),
+        replace(other, kind=SnapshotKind.BACKUP),
+        replace(other, part_of=SetName("shop", "unsealed")),
+        replace(other, volume="log"),
+        replace(other, cluster="test"),
+        replace(other, origin="lost swarm"),
+    )
+    listing = restic.Listing((draft, *others), "swarm")
+    assert safeguards.abandoned_drafts(listing, "prod", ["data"], []) == ["left"]
+    assert safeguards.abandoned_drafts(listing, "prod", ["data"], [busy("backup", "backup")]) == []

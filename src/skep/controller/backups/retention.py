@@ -20,6 +20,7 @@ from skep.model.spec import Key, Kind
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.restic_output import undeleted
 from skep.planner.backups.retention import backups_among, forgotten_events, listed_ids, surplus_backups
+from skep.planner.backups.safeguards import abandoned_drafts
 from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 from skep.ports import Clock
@@ -131,7 +132,9 @@ class Retentions:
         # A restore of another stack may read one of these sets, and is not in this stack's record.
         spared |= {stored.transfer.set_id for stored in self.stacks.unfinished() if stored.transfer.source_stack}
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)
-        return snapshots_to_forget(listing, rules, self.clock.wall_s())
+        volumes = [member.volume for member in covered.members]
+        drafts = abandoned_drafts(listing, covered.cluster, volumes, self.transfers.unfinished())
+        return snapshots_to_forget(listing, rules, self.clock.wall_s()) + drafts
 
 
 def _previous_keep(document: SpecDocument) -> Keep | None:

@@ -24,7 +24,14 @@ const STATES = {
 };
 
 /** The reasons of the problems with a stack's data. */
-const STACK_REASONS = new Set(["BackupFailed", "BackupOverdue", "RestoreFailed", "DrillFailed", "DrillOverdue"]);
+const STACK_REASONS = new Set([
+  "BackupFailed",
+  "BackupOverdue",
+  "WriterKilled",
+  "RestoreFailed",
+  "DrillFailed",
+  "DrillOverdue",
+]);
 
 /** A volume's own problems, the waits for it, and those of its stack's backups. @param {VolumeView} volume */
 export function dataProblems({ cluster, name, services, stackBackups }) {
