@@ -732,7 +732,7 @@ def _step_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
     transfer = stored.transfer
     if transfer.kind is RESTORE:
         yield from _restore_lines(stored, services)
-    elif stored.items[0].is_frozen:
+    elif any(item.is_frozen for item in stored.items):
         yield from freezes.plan_lines(stored)
     else:
         yield from _copy_lines(stored, services)
