@@ -171,3 +171,19 @@ def test_a_terminal_asks_and_gets_the_planned_backup(shell: Shell, front: FrontD
     assert [(sent.set_id, sent.force) for sent in front.sets.started] == [(SET.id, False)] * agrees
     assert [(sent.snapshot, sent.force) for sent in front.transfers.started] == [("4bba301e", True)] * agrees
     assert [sent.force for sent, _ in front.volumes.requests if not sent.dry_run] == [False] * agrees
+
+
+def test_a_backup_with_only_dumps_is_not_reported_as_a_set(shell: Shell, front: FrontDouble) -> None:
+    dumps = replace(BACKED_UP, dumps_only=True, parts=(replace(PARTS[0], service="db"),), frozen_s=1.5)
+    front.sets.states = deque([dumps])
+    told = shell.skep("stack", "wait", "shop", "t2").out
+    assert "Only the dumps of stack shop are backed up" in told
+    assert "The writers were frozen for 1.5s." in told
+    assert "skep stack restore shop db --at 5e7a0000" in told
+
+
+def test_a_restore_sends_its_services(shell: Shell, front: FrontDouble) -> None:
+    front.sets.states = deque([RESTORE, replace(RESTORED, selected=("db",), parts=PARTS[:1])])
+    told = shell.skep("stack", "restore", "shop", "db", "--yes", "--wait").out
+    assert [request.selected for request in front.sets.started] == [("db",)]
+    assert "No other volume was changed" in told

@@ -246,6 +246,7 @@ STACK_OPTIONS = (
     COMPOSE,
 )
 DETACH = switch("detach", "-d", "--detach", help="Exit without waiting (the default). --detach=false means --wait.")
+SERVICES = argument("selected", metavar="[SERVICE…]", many=True, required=False, completes="service")
 NO_BACKUP = switch("no_backup", "--no-backup", help="Deploy without the backup that before_release asks for.")
 DEPLOY = (
     switch(
@@ -314,7 +315,6 @@ def _stack_commands() -> tuple[Command, ...]:
     fixed = {"kind": "stack"}
     changes = (IF_GENERATION, WHY, *WAITS, OUTPUT)
     stacks = argument("names", metavar="NAME…", many=True, completes="stack")
-    services = argument("selected", metavar="[SERVICE…]", many=True, required=False, completes="service")
     only_names = switch("quiet", "-q", "--quiet", help="Print only the names.")
     only_ids = switch("quiet", "-q", "--quiet", help="Print only the IDs.")
     no_trunc = switch("no_trunc", "--no-trunc", help="Print each replica on one line, however long.")
@@ -331,14 +331,14 @@ def _stack_commands() -> tuple[Command, ...]:
             client=False,
         ),
         Command("stack ls", "objects:ls", [OUTPUT_WIDE], fixed=fixed),
-        Command("stack services", "stacks:services", [STACK, services, only_names, OUTPUT]),
-        Command("stack ps", "stacks:ps", [STACK, services, only_ids, no_trunc, OUTPUT]),
+        Command("stack services", "stacks:services", [STACK, SERVICES, only_names, OUTPUT]),
+        Command("stack ps", "stacks:ps", [STACK, SERVICES, only_ids, no_trunc, OUTPUT]),
         Command("stack describe", "stacks:describe", [STACK, OUTPUT]),
-        Command("stack logs", "stacks:logs", [STACK, services, PREVIOUS, *LOG_OPTIONS]),
+        Command("stack logs", "stacks:logs", [STACK, SERVICES, PREVIOUS, *LOG_OPTIONS]),
         Command("stack inspect", "objects:inspect", [STACK, OUTPUT_SPEC], fixed=fixed),
         Command("stack history", "stacks:history", [STACK, all_changes, OUTPUT]),
         Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
-        *_lifecycle_commands("stack", STACK, services),
+        *_lifecycle_commands("stack", STACK, SERVICES),
         *_stack_transfer_commands(),
         Command("stack retry", "objects:retry", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack pause", "objects:pause", [STACK, DRY_RUN, WHY, OUTPUT], fixed=fixed),
@@ -426,7 +426,7 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
     rows = {
         "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, OUTPUT),
-        "restore": (at, other, spare, source, *REPLACES, IGNORE_SPACE, *changes),
+        "restore": (SERVICES, at, other, spare, source, *REPLACES, IGNORE_SPACE, *changes),
         "drill": (at, _node_option("Run the drill on this node."), source, IGNORE_SPACE, *changes),
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,

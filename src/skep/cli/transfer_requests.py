@@ -13,7 +13,7 @@ from skep.cli.output import emit, flush, moment, plain, say
 from skep.cli.polling import reject_stale
 from skep.cli.question import ask, can_ask
 from skep.cli.transfer_wait import subject, title, transfer_path, until_ended
-from skep.cli.volume_tables import View, plan_lines, progress_text
+from skep.cli.volume_tables import View, freeze_text, plan_lines, progress_text
 from skep.model.durations import duration_text
 
 ASK_S = 180.0
@@ -161,6 +161,8 @@ class TransferRequests(ABC):
         elif ended["services"] and ended["outageSeconds"]:
             outage = duration_text(round(ended["outageSeconds"], 1))
             yield f"The outage of {', '.join(ended['services'])} lasted {outage}."
+        if freeze := freeze_text(ended):
+            yield f"The writers were {freeze}."
         yield from self.next_steps(ended)
 
 

@@ -194,7 +194,15 @@ def stack_transfers(found: Sequence[View]) -> Table:
 def _stack_transfer_row(transfer: View) -> tuple[str, ...]:
     has_succeeded = transfer["state"] == "succeeded"
     set_id = transfer["setId"] if has_succeeded or transfer["kind"] != "backup" else ""
-    return _transfer_row(transfer, set_id, proof_text(transfer) if has_succeeded and transfer["proof"] else "")
+    scope = f"only {', '.join(transfer['selected'])}" if transfer.get("selected") else ""
+    proof = proof_text(transfer) if has_succeeded and transfer["proof"] else ""
+    return _transfer_row(transfer, set_id, "; ".join(filter(None, (scope, proof))))
+
+
+def freeze_text(transfer: View) -> str:
+    """Describe a backup's longest freeze, such as `frozen for 1.2s`. Empty without one, and from an older server."""
+    frozen_s = transfer.get("frozenSeconds")
+    return f"frozen for {duration_text(round(frozen_s, 2))}" if frozen_s else ""
 
 
 def _transfer_row(transfer: View, data_id: str, summary: str) -> tuple[str, ...]:
@@ -202,6 +210,7 @@ def _transfer_row(transfer: View, data_id: str, summary: str) -> tuple[str, ...]
     ended_s = transfer["endedSeconds"]
     details = (
         summary,
+        freeze_text(transfer),
         progress_text(transfer) if transfer["state"] == "running" else transfer["error"],
         transfer["message"] if transfer["state"] in ("missed", "skipped") and not transfer["error"] else "",
         transfer["warning"],

@@ -76,11 +76,15 @@ class StackTransferRequest:
     fill: a rebuild restores only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
-    never_stops: a backup is refused if it would stop a service.
+    never_stops: a backup saves only its dumps if its files would need a stop.
+    must_be_quick: a backup also saves only its dumps if its files take long, or fail.
+    may_stop: a backup stops the writers that it cannot freeze. Otherwise it then saves only its dumps.
+    without_files: why a backup saves only its dumps, if that is known beforehand. A scheduled one then fails with this.
     gives_way: as in `StackTransfer`.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     source_stack: a restore reads the sets of this other stack.
+    selected: a restore fills only the volumes of these services, by their short names.
     """
 
     kind: StackTransferKind
@@ -103,6 +107,10 @@ class StackTransferRequest:
     source_stack: str = ""
     any_version: bool = False
     gives_way: bool = False
+    must_be_quick: bool = False
+    may_stop: bool = True
+    without_files: str = ""
+    selected: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +143,9 @@ class StackTransfer:
     back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
     `undo` has the commands that take a restore back. `sourceStack` is set if a restore reads another stack's set.
     `givesWay` marks the drill that skep starts for the first set of a recipe or image: a deploy or another transfer
-    ends it as skipped. The other fields are those of a volume's transfer.
+    ends it as skipped. `dumpsOnly` marks a backup that saves dumps and no complete set, even if it succeeds, and a
+    restore from such dumps. `selected` are the services to which a restore is limited.
+    The other fields are those of a volume's transfer.
     """
 
     id: str
@@ -169,10 +179,19 @@ class StackTransfer:
     source_stack: str = ""
     lock: str = ""
     gives_way: bool = False
+    dumps_only: bool = False
+    selected: tuple[str, ...] = ()
+    freeze_fault: str = ""
+    frozen_s: float = 0.0
 
     @property
     def is_active(self) -> bool:
         return self.state is TransferState.RUNNING
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it has succeeded for the whole stack, and not only for its dumps or some services."""
+        return self.state is TransferState.SUCCEEDED and not (self.dumps_only or self.selected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,6 +241,7 @@ class StackBackupsView:
 
     `lastProof` is the newest drill that passed. `errors` name the repositories and sets that cannot be read.
     `notes` say why no repository was read. `policy` describes the stack's policy.
+    `dumps` are the backups that have only dumps. Each restores its services, and not the stack.
     """
 
     stack: str
@@ -232,6 +252,7 @@ class StackBackupsView:
     errors: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     policy: str = ""
+    dumps: tuple[SetView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,6 +324,7 @@ class StoredStackTransfer:
     basis: the `StackObservation.fingerprint` for which a backup was planned.
     revision, images: those that ran at the wall time `begun_s`.
     outcome: its state after the clean-up, if it has failed or was cancelled.
+    why_dumps_only: why a backup does without its files.
     """
 
     transfer: StackTransfer
@@ -317,6 +339,7 @@ class StoredStackTransfer:
     revision: int = 0
     images: tuple[tuple[str, str], ...] = ()
     outcome: TransferState | None = None
+    why_dumps_only: str = ""
 
     @property
     def is_unfinished(self) -> bool:
@@ -337,6 +360,12 @@ class StoredStackTransfer:
         """The volumes that it saves or fills, by name."""
         return {item.volume: item for item in self.volumes.items} if self.volumes else {}
 
+    @property
+    def saved_dumps(self) -> tuple[StackPartView, ...]:
+        """The dumps of a backup that were seen to reach the repository."""
+        saved = {step.volume for step in self.steps if step.kind is StackStep.SAVE and step.state == "done"}
+        return tuple(part for part in self.transfer.parts if part.volume in saved)
+
     def has_begun(self, *kinds: StackStep) -> bool:
         """Whether something may have been done for a step of these kinds."""
         return any(step.kind in kinds and (step.tries or step.state not in _UNTOUCHED) for step in self.steps)
@@ -354,6 +383,7 @@ class StoredStackTransfers:
     """The document of one stack, with the fields of its `StackTransferRecord`.
 
     lost_with: the ID of the repository of `last_good`, if that is gone.
+    unfrozen_due_s: the due time of the last scheduled backup that has stopped the writers that it could not freeze.
     """
 
     stack: str
@@ -363,6 +393,7 @@ class StoredStackTransfers:
     last_good: StackTransfer | None = None
     last_proof: StackTransfer | None = None
     lost_with: str = ""
+    unfrozen_due_s: float = 0.0
 
     def named(self, id: str) -> StoredStackTransfer | None:
         return next((stored for stored in self.transfers if stored.transfer.id == id), None)

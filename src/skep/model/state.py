@@ -659,6 +659,8 @@ class Deploy:
     no_backup: the user lets it go past `before_release`.
     backup_due: it must not start without a set.
     set_id, set_s, set_repository: the stack's set from before it, or from before the failed release that it follows.
+    set_services: if that set has only dumps, the short names of their services.
+    later_set_id: after a failed release, the backup with the dumps from just before this deploy.
     data_note: a rollback's notice that the data has not gone back, until a user has dealt with that.
     guarded: the domains that answered before it, or before the failed release that it follows.
     undoes_if_safe: a failure is rolled back if that can harm no data, even without `rollback_on_failure`.
@@ -683,6 +685,8 @@ class Deploy:
     guarded: tuple[str, ...] = ()
     undoes_if_safe: bool = False
     blameless: bool = False
+    set_services: tuple[str, ...] = ()
+    later_set_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

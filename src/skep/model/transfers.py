@@ -387,6 +387,7 @@ class StackVolumesRequest:
     node: gets the volumes that have no node, or whose node takes no containers.
     source_stack: the other stack whose set a restore reads, if any.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
+    selected: the services to whose volumes a restore is limited, by their short names.
     """
 
     kind: TransferKind
@@ -404,6 +405,7 @@ class StackVolumesRequest:
     source_stack: str = ""
     ignore_space: bool = False
     may_stop: bool = True
+    selected: tuple[str, ...] = ()
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -500,6 +502,7 @@ class StoredTransfer:
     For the volumes of a stack:
 
     set_id: the set that it saves or restores. `source_stack` is set if that is another stack's.
+    selected: the services to whose volumes a restore is limited, by their short names.
     dependants: the workloads that stop too, because they depend on those that use the volumes.
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
@@ -532,6 +535,7 @@ class StoredTransfer:
     is_loaded: bool = False
     is_outdated: bool = False
     source_stack: str = ""
+    selected: tuple[str, ...] = ()
     attempt: int = 0
     staged_on: tuple[str, ...] = ()
     may_stop: bool = True

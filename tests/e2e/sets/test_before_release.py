@@ -37,3 +37,33 @@ def test_the_set_from_before_a_release_undoes_its_migration(swarm: Swarm) -> Non
     assert swarm.sql("shop", "select * from orders").strip() == "1"
     skep.run(*command.split(), "--yes", *WAIT)
     assert swarm.sql("shop", "select * from orders").strip() == "1|fragile"
+
+
+def test_the_dump_from_before_a_release_restores_only_the_database(swarm: Swarm) -> None:
+    stack, skep = swarm.recipe("blog"), swarm.skep
+    stack.objects["x-skep"]["backup"] |= {"before_release": "auto", "while": "stopped"}
+    stack.objects["volumes"]["uploads"] = {}
+    stack.services["db"]["x-skep"] = {"database": "postgres"}
+    stack.services["web"] = service("sleep 3600") | {"volumes": ["uploads:/uploads"], "init": True}
+    stack.deploy()
+    swarm.sql("blog", "create table orders as select 1 as id, 'fragile' as note")
+    container = swarm.exec("blog_web", "hostname")
+    for socket in swarm.sockets():
+        docker(socket, "tag", POSTGRES, "skep/migrate:2")
+    migration = service(MIGRATE, mode="replicated-job", restart_policy={"condition": "none"})
+    stack.services["migrate"] = migration | {"image": "skep/migrate:2", "secrets": ["db-password"]}
+    assert "the dump of blog_db is first saved" in stack.deploy()
+    assert swarm.sql("blog", "select * from orders").strip() == "1"
+    swarm.exec("blog_web", "touch", "/uploads/newer")
+    listed = skep.run("stack", "backups", "blog")
+    assert re.search(r"knows no set.*only dumps.*release .*blog_data \(dump\)", listed, re.DOTALL), listed
+
+    told = skep.run("stack", "rollback", "blog", *WAIT)
+    [command] = re.findall("the data has not gone back.*`skep (stack restore blog db .*?)`", told)
+    restored = skep.run(*command.split(), "--yes", *WAIT)
+    print(listed, told, restored)
+    assert "volume blog_uploads keeps its current data" in restored
+    assert swarm.sql("blog", "select * from orders").strip() == "1|fragile"
+    assert swarm.exec("blog_web", "ls", "/uploads").strip() == "newer"
+    assert swarm.exec("blog_web", "hostname") == container
+    assert swarm.remains() == []

@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from skep.model.backup_sets import BackupSet, Part, SetReason
+from skep.model.engine import Node
 from skep.model.restic import Listing
 from skep.planner.backups.restic_tags import dump_tags, listing_of, seal_tags
+from skep.planner.volumes.first_use import NewVolume, search_of
 
 RECORDED = json.loads((Path(__file__).parents[2] / "data/sets/format-1.json").read_text())
 DUMP, FILES, SEAL, TORN = RECORDED
@@ -86,6 +88,12 @@ def test_a_dump_without_a_seal_is_listed_and_is_no_set() -> None:
     listing = listing_of([DESCRIBED, DESCRIBED, FILES], "")
     assert listing.dumps == (replace(SET, parts=(part,), seals=(), dumps_only=True),)
     assert listing.sets == ()
+
+
+def test_a_dump_without_a_seal_keeps_a_volume_from_starting_empty() -> None:
+    node = Node("id", 0, "worker-1", "", "", "", "", "", "", False, "", {}, {})
+    search = search_of(NewVolume("prod", "shop_data", "offsite", node, "new"), listing_of([DESCRIBED], "new"))
+    assert search.snapshot_s == SET.time_s
 
 
 def test_the_tags_of_a_dump_change_nothing_in_a_sealed_set() -> None:

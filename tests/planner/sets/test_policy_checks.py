@@ -11,7 +11,7 @@ from skep.planner.backups.dependency_order import graph_of
 from skep.planner.backups.members import Exclusion, Member, members_of
 from skep.planner.backups.policy_checks import ClusterFacts
 from skep.planner.sets.policy_checks import PolicyEffects, leaving_notes, policy_effects, set_faults, set_notes
-from skep.planner.stacks.before_release import stopped_by_set
+from skep.planner.stacks.before_release import backup_scope
 from skep.planner.stacks.delivery import held_back
 from tests.specs.compose.test_stack_backups import SHOP, shop
 
@@ -97,7 +97,7 @@ def test_a_service_stops_for_the_volume_of_a_job_that_it_depends_on() -> None:
     old = f"{UPLOADS}}}\nvolumes:\n  data:\n  uploads: {RUNNING}"
     spec = shop(old, f"[uploads:/uploads:ro], depends_on: [build]}}\n{job}volumes:\n  data:\n  uploads:")
     effects = promise(spec)
-    before_release = stopped_by_set("st", effects.data.members, workloads_of(spec, ""), graph_of([spec]), ())
+    before_release = [*backup_scope("st", effects.data.members, workloads_of(spec, ""), graph_of([spec]), ()).stops]
     assert (effects.stops, before_release) == (("st_web",), ["st_web"])
 
 
@@ -159,3 +159,21 @@ def test_the_plan_names_what_is_no_longer_covered() -> None:
 
 def test_an_install_holds_the_stack_until_its_repository_opens() -> None:
     assert (held_back([shop()], {"offsite": ""}), held_back([shop()], {"other": ""})) == ({"st"}, set())
+
+
+@pytest.mark.parametrize(
+    ("can_freeze", "told", "stops"),
+    [
+        (True, "(only its dumps, if the files take over a minute). It may freeze st_web for a moment", ()),
+        (False, "(only its dumps). It needs a stop, because skep can freeze services only on hosts", ("st_web",)),
+    ],
+)
+def test_one_note_covers_freezes_and_releases(can_freeze: bool, told: str, stops: tuple[str, ...]) -> None:
+    spec = shop(RUNNING, "")
+    contents = replace(spec.contents, backup=replace(promise(spec).policy, while_="frozen", before_release="auto"))
+    effects = policy_effects("st", contents, workloads_of(spec, ""), {}, can_freeze=can_freeze)
+    assert effects
+    first, *others = set_notes("st", effects, {}, 0)
+    assert told in first
+    assert "new image" not in str(others)
+    assert effects.stops == stops

@@ -196,6 +196,18 @@ def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) 
     assert "Warning: shop_files may start empty" in "".join(capsys.readouterr())
 
 
+def test_a_rebuild_names_the_command_that_loads_a_newer_dump(admin: Admin, capsys) -> None:
+    repository = admin.restic.repository
+    repository.snapshots.remove(repository.tagged(SEAL_TAG)[-1])
+    admin.rebuild()
+    assert admin.rows()["shop_data"] == ("first",)
+    [id] = re.findall(r"newer dump.*`skep stack restore shop db --at (\w+)`", "".join(capsys.readouterr()))
+    admin.post("/v1/installation/resume", {})
+    admin.post("/v1/stacks/shop/restore", {"services": ["db"], "setId": id, "force": True})
+    assert admin.run(admin.site.core.sets.get("shop", wait_s=600)).state == "succeeded"
+    assert admin.rows() == BACK | {"shop_uploads": ("first",)}
+
+
 def rename_cluster(admin: Admin) -> None:
     snapshots = admin.restic.repository.snapshots
     snapshots[:] = [replace(snapshot, hostname="other") for snapshot in snapshots]

@@ -7,7 +7,7 @@ import pytest
 from skep.controller.sets.dump_spaces import FRESH_S
 from skep.model.errors import RefusedError
 from skep.model.sets import StoredStackTransfer
-from tests.sim.sets.application import BACKUP, DATA, DRILL, Application, with_application
+from tests.sim.sets.application import BACKUP, DATA, Application, with_application
 
 pytestmark = pytest.mark.slow
 
@@ -63,28 +63,6 @@ async def test_only_the_next_start_takes_a_fresh_plans_measurement(app: Applicat
 
 
 @with_application
-async def test_a_dump_is_saved_beside_files_that_need_no_stop(app: Application) -> None:
-    await opened(app)
-    await app.start(BACKUP)
-    await app.reach("save")
-    [stored] = app.core.sets.records.unfinished()
-    assert [step.kind for step in stored.running] == ["volumes", "save"]
-    await app.result()
-    assert [words for _, words in app.restic.calls].count(["init"]) == 1
-    assert (await app.do(DRILL)).proof == "verified"
-
-
-@with_application
-async def test_a_dump_is_saved_only_after_a_stop(app: Application) -> None:
-    await app.open()
-    await app.start(BACKUP)
-    await app.reach("save")
-    [stored] = app.core.sets.records.unfinished()
-    assert not stored.has_left("volumes")
-    assert (await app.result()).state == "succeeded"
-
-
-@with_application
 async def test_a_stored_backup_whose_steps_follow_each_other_finishes(app: Application) -> None:
     def as_of_0_4_0(stored: StoredStackTransfer) -> StoredStackTransfer:
         return replace(stored, steps=tuple(replace(step, after=tuple(range(step.number))) for step in stored.steps))
@@ -97,6 +75,20 @@ async def test_a_stored_backup_whose_steps_follow_each_other_finishes(app: Appli
     assert [step.kind for step in stored.running] == ["volumes"]
     await app.restart()
     assert ((await app.result()).state, len(app.sealed()), app.leftovers()) == ("succeeded", 2, [])
+
+
+@with_application
+async def test_a_stored_backup_that_saves_beside_its_files_finishes(app: Application) -> None:
+    def as_of_0_5_0(stored: StoredStackTransfer) -> StoredStackTransfer:
+        queued, dump, save, volumes, *rest = stored.steps
+        beside = (replace(volumes, number=2, after=(0, 1)), replace(save, number=3, after=(1,)))
+        return replace(stored, steps=(queued, dump, *beside, *rest))
+
+    app.policy["while"] = "running"
+    await app.open()
+    await app.core.sets.records.change_transfer(await app.start(BACKUP), as_of_0_5_0)
+    assert (await app.result()).is_complete
+    assert [words for _, words in app.restic.calls].count(["init"]) == 1
 
 
 @with_application

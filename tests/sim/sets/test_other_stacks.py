@@ -12,6 +12,7 @@ from skep.model.spec import Key
 from skep.model.views import Caller
 from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
+from tests.sim.sets.test_dumps import failed_at_files
 
 pytestmark = pytest.mark.slow
 
@@ -41,6 +42,18 @@ def has_the_set(app: Application) -> bool:
     saved = app.sealed()[-1]
     pairs = (("copy_data", DATA), ("copy_uploads", UPLOADS))
     return all(app.content(own).rows == saved[source].rows and saved[source].rows for own, source in pairs)
+
+
+@with_application
+async def test_a_service_of_a_copy_gets_a_dump_without_a_set(app: Application) -> None:
+    await app.open()
+    await failed_at_files(app)
+    await deploy_copy(app)
+    with pytest.raises(NotFoundError, match="`skep stack restore copy db --stack shop --at"):
+        await app.core.sets.plan(REQUEST)
+    restore = await restore_copy(app, selected=("db",))
+    assert restore.state == "succeeded"
+    assert app.content("copy_data").rows == app.restic.repository.tagged("skep.dump")[0].content.rows
 
 
 @with_application

@@ -131,7 +131,7 @@ async def test_a_deploy_waits_for_the_dump_and_a_backup_for_the_deploy(app: Appl
 async def test_the_parts_of_a_cancelled_backup_go_after_the_next_one(app: Application) -> None:
     await app.open()
     first = await app.start(BACKUP)
-    await app.reach("save")
+    await app.reach("volumes:start")
     await app.core.sets.cancel("shop", "bob")
     await app.result()
     assert (first.set_id in str(app.restic.repository.snapshots), app.sealed()) == (True, [])

@@ -74,7 +74,8 @@ class StackRestoreBody(StackDrillBody):
     node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
     snapshot of that data, which gives up the way back. sourceStack: read the sets of this other stack, which may have
     been removed, and match the volumes by their keys. anyVersion: restore a database's files even if its
-    image may be unable to read them. The other fields are as for a drill.
+    image may be unable to read them. services: restore only the volumes that these services write, also from a backup
+    that has only dumps. The other fields are as for a drill.
     """
 
     kind = StackTransferKind.RESTORE
@@ -82,10 +83,11 @@ class StackRestoreBody(StackDrillBody):
     no_save: bool = False
     source_stack: Name | None = None
     any_version: bool = False
+    services: list[Name] = Field(default_factory=list)
 
     def to_request(self, stack: str, request: Request) -> StackTransferRequest:
         source = "" if self.source_stack == stack else self.source_stack
-        common = super().to_request(stack, request)
+        common = replace(super().to_request(stack, request), selected=tuple(self.services))
         return replace(common, no_save=self.no_save, source_stack=source or "", any_version=self.any_version)
 
 

@@ -3,7 +3,7 @@
 A *set* is one backup of all volumes of a stack. A *drill* is a trial restore of a set into scratch volumes.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from skep.cli import volume_tables
@@ -14,6 +14,7 @@ from skep.cli.output import emit, flush, moment, note_line, plain, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
+from skep.model.backup_sets import restore_command
 from skep.model.databases import Contents, contents_text
 from skep.model.sizes import size_text
 
@@ -21,8 +22,8 @@ from skep.model.sizes import size_text
 def backup(client: Client, name: str, confirmed: bool, form: str, **options: Any) -> None:
     """Back up all volumes of a stack as one set.
 
-    Services with a `dump` go on running. The writers of the other volumes stop once, unless their policy says `while:
-    running`. The plan names the data that stays outside the set.
+    Services with a `dump` go on running. The writers of the other volumes freeze for a moment, stop once or go on, as
+    `while` in their policy says. The plan names the data that stays outside the set.
 
     \b
     Examples:
@@ -35,6 +36,7 @@ def backup(client: Client, name: str, confirmed: bool, form: str, **options: Any
 def restore(
     client: Client,
     name: str,
+    selected: Sequence[str],
     at: Mapping[str, object] | None,
     node: str | None,
     confirmed: bool,
@@ -44,10 +46,13 @@ def restore(
     form: str,
     **options: Any,
 ) -> None:
-    """Restore all volumes of a stack from one set.
+    """Restore the volumes of a stack, or of some services.
 
     Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
     the services run. Then it stops them, saves the present data, and starts them when all volumes are back.
+
+    With SERVICE, only the volumes that it writes go back, and only their users and dependants stop. This also takes a
+    backup that has only dumps, such as one from before a release.
 
     With --stack, the set is another stack's, which stays untouched and may have been removed. Volumes are matched by
     their keys in the stack files. A volume that another stack mounts is refused.
@@ -55,6 +60,7 @@ def restore(
     \b
     Examples:
       skep stack restore shop --wait
+      skep stack restore shop db --wait
       skep stack restore shop --at 2026-01-02T15:00 --dry-run
       skep stack restore shop --node worker-3 --yes --wait
       skep stack restore shop-copy --stack shop --at 2d --wait
@@ -62,6 +68,8 @@ def restore(
     fields = {**_source(at), "node": node, "force": confirmed, "noSave": no_save}
     if source_stack:  # an older server refuses the field
         fields["sourceStack"] = source_stack.removeprefix("stack/")
+    if selected:
+        fields["services"] = list(selected)
     if any_version:
         fields["anyVersion"] = True
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
@@ -167,9 +175,17 @@ def _backups_lines(found: View) -> Iterator[str]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"])))
     elif not found["errors"]:
         yield plain(f"skep knows no set of stack {found['stack']}.")
+    if dumps := found.get("dumps"):  # an older server sends none
+        command = restore_command(found["stack"], services=_dumped_services(dumps[0]))
+        yield from ("", plain(f"These backups have only dumps. To restore one, run: {command} --at SET"))
+        yield from show_whole(volume_tables.sets(dumps))
     yield from map(note_line, found["notes"])
     if found["transfers"]:
         yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
+
+
+def _dumped_services(backup: View) -> list[str]:
+    return [part["service"] for part in backup["parts"] if part["service"]]
 
 
 def _drill_advice(found: View) -> str:
@@ -204,13 +220,18 @@ class _Requests(TransferRequests):
 
     def result(self, ended: View) -> str:
         stack = ended["stack"]
-        name = f"set {short_id(ended['setId'])}"
+        noun = "backup" if ended.get("dumpsOnly") else "set"
+        name = f"{noun} {short_id(ended['setId'])}"
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
-            return f"Stack {stack} is backed up to {ended['repository']}, as {name}{size}."
+            subject = f"Only the dumps of stack {stack} are" if ended.get("dumpsOnly") else f"Stack {stack} is"
+            return f"{subject} backed up to {ended['repository']}, as {name}{size}."
         if other := ended.get("sourceStack"):
             name = f"stack {other}'s {name}"
         source = f"{name} of {moment(ended['setSeconds'])}"
+        if ended.get("selected"):
+            volumes = ", ".join(part["volume"] for part in ended["parts"])
+            return f"Stack {stack} has {volumes} restored from {source}. No other volume was changed."
         if ended["kind"] == "restore":
             return f"Stack {stack} is restored from {source}."
         return f"Stack {stack} has passed the drill of {source}: {proof_text(ended)}."
@@ -219,6 +240,7 @@ class _Requests(TransferRequests):
         yield from _contents_lines(ended)
         if ended["kind"] == "backup":
             source = ("--at", short_id(ended["setId"]), "--from", ended["repository"])
-            yield f"To restore it, run: {self.command('restore', ended, *source)}"
+            services = _dumped_services(ended) if ended.get("dumpsOnly") else []
+            yield f"To restore it, run: {self.command('restore', ended, *services, *source)}"
         if ended["undo"]:
             yield from ("To get the replaced data back, run:", *ended["undo"])

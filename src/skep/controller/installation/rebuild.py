@@ -147,7 +147,7 @@ class Rebuilds:
             if last and last.set_id != fill.id and not last.source_stack:
                 if isinstance(listing := await self._list(last.repository, findings.nodes), JobFailure):
                     raise RefusedError(f"cannot read repository {last.repository}: {listing.message}")
-                sets += [backup for backup in listing.sets if backup.id == last.set_id]
+                sets += [backup for backup in (*listing.sets, *listing.dumps) if backup.id == last.set_id]
         return sets
 
     async def _allow_empty_start(self, volumes: Collection[str]) -> None:

@@ -35,7 +35,8 @@ def policy_of(document: SpecDocument) -> StackPolicy | None:
 
 def spared_sets(document: SpecDocument) -> frozenset[str]:
     """The IDs of the backups that were taken before the stack's kept revisions. The policy's `keep` spares them."""
-    return frozenset(revision.deploy.set_id for revision in document.history if revision.deploy) - {""}
+    deploys = (revision.deploy for revision in document.history if revision.deploy)
+    return frozenset(id for deploy in deploys for id in (deploy.set_id, deploy.later_set_id) if id)
 
 
 def current_deploy(document: SpecDocument) -> Deploy:

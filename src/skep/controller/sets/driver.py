@@ -25,8 +25,10 @@ from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, JobState, Order
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.spec import Key, Kind
+from skep.model.transfers import TransferState
 from skep.planner.backups.steps import STALL_S, Wait
 from skep.planner.sets import graphs, steps
+from skep.planner.sets.dumps_only import NothingToSaveError
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.plans import require_consent
@@ -253,6 +255,8 @@ class StackTransferDriver:
             require_consent(planned, plan)
             async with self._volume_transfers.reserving(reservation_of(planned.transfer)):
                 await store_unless_changed(planned)
+        except NothingToSaveError as error:
+            await store_unless_changed(steps.failed(stored, str(error), TransferState.SKIPPED))
         except RefusedError as error:
             await store_unless_changed(steps.failed(stored, "; ".join(str(error).splitlines())))
 

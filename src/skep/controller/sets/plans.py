@@ -23,12 +23,12 @@ from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
-from skep.model.transfers import TransferItem
+from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.planner.backups import database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sets import choice, other_stacks, plans
+from skep.planner.sets import choice, dumps_only, other_stacks, plans, selection
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.volumes.sites import site_of
@@ -163,8 +163,13 @@ class StackTransferPlanner:
             backup, warnings, notes = await self._choose_set(request, stored.transfer, observed)
         if request.source_stack:
             backup, left_out = other_stacks.translated(backup, observed.stack)
+            warnings += () if request.selected else left_out
+        if request.selected:
+            notes += selection.untouched_notes(observed.stack, request.selected)
+            stack, backup = selection.narrowed(observed.stack, backup, request.selected)
+            observed = replace(observed, stack=stack)
+        if request.source_stack:
             await self._require_unshared(observed, backup)
-            warnings += left_out
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
@@ -186,7 +191,10 @@ class StackTransferPlanner:
         # installation may still use the same repository.
         if refusal := self.jobs.pause.refusal():
             raise RefusedError(refusal)
-        volumes_plan = await self.volumes.plan(plans.volumes_request(stored, stack, plans.items_to_back_up(observed)))
+        assert stored.request is not None
+        volumes = plans.volumes_request(stored, stack, plans.items_to_back_up(observed))
+        volumes_plan, why = await self._plan_volumes(stored.request, volumes)
+        stored = replace(stored, why_dumps_only=why, transfer=replace(stored.transfer, dumps_only=bool(why)))
         dumps = [item for item in volumes_plan.items if item.is_dump]
         spaces = await self.dump_spaces.measure(stack.cluster, dumps, is_dry_run=is_dry_run)
         measured = list(zip(dumps, spaces, strict=True))
@@ -200,6 +208,46 @@ class StackTransferPlanner:
         shortages, notes = plans.check_space(stored, dump_bytes, free_by_node)
         losses = [f"the dump may fill its database's disk: {shortage}" for shortage in shortages]
         return stored, plans.plan_view(stored, volumes_plan.view, [*plans.backup_notes(observed), *notes], losses)
+
+    async def _plan_volumes(
+        self, request: StackTransferRequest, volumes: StackVolumesRequest
+    ) -> tuple[StackVolumesPlan, str]:
+        """Plan all volumes of a backup, or only the dumped ones. Also returns the reason for the latter."""
+        dumps = [item for item in volumes.items if item.is_dump]
+        if len(dumps) == len(volumes.items):
+            return await self.volumes.plan(volumes), ""
+        why = request.without_files
+        if not why:
+            try:
+                plan = await self.volumes.plan(volumes)
+            except RefusedError as error:
+                if not (request.must_be_quick and dumps):
+                    raise
+                why = "; ".join(str(error).splitlines())
+            else:
+                why = await self._why_without_files(request, plan)
+                if not why:
+                    return plan, ""
+        if not dumps:
+            raise dumps_only.NothingToSaveError(why)
+        return await self.volumes.plan(volumes.with_items(dumps)), why
+
+    async def _why_without_files(self, request: StackTransferRequest, plan: StackVolumesPlan) -> str:
+        """Why the request does not allow the planned backup of the files, or ""."""
+        if request.never_stops and plan.view.stops:
+            return dumps_only.why_stopping(plan.view.stops)
+        if not request.must_be_quick:
+            return ""
+        cluster = plan.view.cluster
+        files = {item.volume: item for item in plan.items if not item.is_dump}
+        earlier = self.volumes.records.of_stack(cluster, request.stack)
+        if why := dumps_only.why_slow(dumps_only.recent_duration_s(earlier, files)):
+            return why  # even measuring them may take long
+        jobs = (self.jobs.measure(cluster, item.home_id, item.volume, is_expected=True) for item in files.values())
+        measured = zip(files, await asyncio.gather(*jobs), strict=True)
+        sizes = {volume: space.size_bytes for volume, space in measured if isinstance(space, Space)}
+        last_good = self.records.of(request.stack).last_good
+        return dumps_only.why_slow(dumps_only.copy_duration_s(sizes, last_good, plan.view.repository))
 
     async def _choose_set(
         self, request: StackTransferRequest, transfer: StackTransfer, observed: StackObservation
@@ -216,6 +264,8 @@ class StackTransferPlanner:
             raise _listing_error(repository, listing)
         if request.source_stack:
             listing = other_stacks.offered_to(listing, request.stack)
+        if request.selected:
+            listing = selection.candidates(listing, request, observed.stack)
         wants_newest = not (request.set_id or request.at_s)
         if request.kind is DRILL and wants_newest:
             listing = choice.for_drill(listing, last_good.set_id if last_good else "", now_s)
@@ -231,7 +281,8 @@ class StackTransferPlanner:
         if wants_newest and last_good and not is_last_good_here and last_good.set_s > backup.time_s:
             other = last_good.repository
             warnings.append(f"repository {other} has a newer set. To take it, add --from {other}")
-        return backup, warnings, choice.unscheduled_notes(listing, backup) if wants_newest else []
+        notes = choice.unscheduled_notes(listing, backup) if wants_newest else []
+        return backup, warnings, [*notes, *choice.newer_dump_notes(listing, backup, request.at_s)]
 
     async def _plan_restore(
         self,

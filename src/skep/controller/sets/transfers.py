@@ -30,11 +30,12 @@ from skep.model.sets import (
 )
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredTransfer, TransferState
+from skep.planner.backups import freezes
 from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.reports import subject_of
-from skep.planner.sets import plans, records, steps
-from skep.planner.sets.choice import sets_of
+from skep.planner.sets import dumps_only, plans, records, selection, steps
+from skep.planner.sets.choice import dumps_of, sets_of
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import event_of
 from skep.planner.sets.steps import BACKUP, DRILL
@@ -84,6 +85,9 @@ class StackTransfers:
     ) -> Planned:
         """Turn a request into a transfer that is ready to be stored, and its plan."""
         self._require_turn(request)
+        request = replace(request, selected=selection.short_names(observed.stack, request.selected))
+        unfrozen_due_s = self.records.document(request.stack).unfrozen_due_s
+        request = replace(request, may_stop=freezes.may_stop(request.due_s, unfrozen_due_s))
         if request.source_stack:
             repository = await self._planner.source_repository(request, observed.stack)
         else:
@@ -127,13 +131,9 @@ class StackTransfers:
             return first
         observed = await self._observe(request)
         try:
-            stored, plan = await self._prepare(request, observed, known_set)
-            plans.require_consent(stored, plan)
-            # Under this lock, no other transfer can take the volumes between the check and the write.
-            async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
-                if not request.gives_way:
-                    await self._make_way(request.stack, f"a {request.kind}")
-                return await self._add(request, stored)
+            return await self._plan_and_add(request, observed, known_set)
+        except dumps_only.NothingToSaveError as error:
+            return await self._record_unstarted(request, TransferState.SKIPPED, str(error))
         except (RefusedError, NotFoundError, UnavailableError) as error:
             if request.gives_way:  # no user is there to read the error
                 active = self.records.of(request.stack).active
@@ -146,19 +146,35 @@ class StackTransfers:
                 raise
             return await self._refuse_due_time(request, observed, error)
 
+    async def _plan_and_add(
+        self, request: StackTransferRequest, observed: StackObservation, known_set: BackupSet | None = None
+    ) -> StackTransfer:
+        stored, plan = await self._prepare(request, observed, known_set)
+        plans.require_consent(stored, plan)
+        # Under this lock, no other transfer can take the volumes between the check and the write.
+        async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
+            if not request.gives_way:
+                await self._make_way(request.stack, f"a {request.kind}")
+            return await self._add(request, stored)
+
     async def _refuse_due_time(
         self, request: StackTransferRequest, observed: StackObservation, error: Exception
     ) -> StackTransfer:
         """Record a schedule's refused request as skipped or failed, since no user is there to read the error.
 
         If a transfer of another kind is active, nothing is recorded: the time stays due, and that transfer is returned.
+        A backup that is refused only for its files saves its dumps before it fails.
         """
         active = self.records.of(request.stack).active
         if active and active.kind is not request.kind:
             return active
         if why := self._why_skipped(request, observed, error):
             return await self._record_unstarted(request, TransferState.SKIPPED, why)
-        return await self._record_unstarted(request, TransferState.FAILED, "; ".join(str(error).splitlines()))
+        why = "; ".join(str(error).splitlines())
+        if request.kind is BACKUP and not all(member.dumped_by for member in observed.members_to_save):
+            with suppress(RefusedError, NotFoundError):
+                return await self._plan_and_add(replace(request, without_files=why), observed)
+        return await self._record_unstarted(request, TransferState.FAILED, why)
 
     def _why_skipped(self, request: StackTransferRequest, observed: StackObservation, error: Exception) -> str:
         """Why a refused due time counts as skipped, or "" if it has failed.
@@ -314,31 +330,34 @@ class StackTransfers:
         if repository:
             # Called only for its refusal of an unknown name.
             repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), None, configured)
-        succeeded = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
-        used = {covered.policy.to, *(transfer.repository for transfer in succeeded)}.intersection(configured)
+        fruitful = (past for past in record.transfers if past.state is TransferState.SUCCEEDED or past.dumps_only)
+        used = {covered.policy.to, *(transfer.repository for transfer in fruitful)}.intersection(configured)
         repositories = [repository] if repository else sorted(used or configured)
         sets = [view for view in records.known_sets(record) if view.repository in repositories]
+        dumps: list[SetView] = []
         errors: list[str] = []
         if not stored:
-            sets, errors = await self._list_sets(await self._planner.observe(covered), repositories, known=sets)
+            sets, dumps, errors = await self._list_sets(await self._planner.observe(covered), repositories, known=sets)
         is_removed = await self._planner.document(stack) is None
-        if is_removed and not (sets or errors or record.transfers):
+        if is_removed and not (sets or dumps or errors or record.transfers):
             raise await self._planner.unknown_stack(stack)
         notes = (_removed_note(stack),) if is_removed and sets else ()
         views = (records.with_proof(view, record) for view in sorted(sets, key=lambda view: -view.time_s))
         policy = policy_text(covered.policy if covered.policy.to else None, self._clock.wall_s())
-        return StackBackupsView(
+        found = StackBackupsView(
             stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors), notes, policy
         )
+        return replace(found, dumps=tuple(sorted(dumps, key=lambda view: -view.time_s)))
 
     async def _list_sets(
         self, observed: StackObservation, repositories: list[str], known: list[SetView]
-    ) -> tuple[list[SetView], list[str]]:
-        """Read the restorable sets of these repositories, and an error for each set or repository that is at fault.
+    ) -> tuple[list[SetView], list[SetView], list[str]]:
+        """Read the restorable sets, the dumps without a set, and an error for each set or repository at fault.
 
         The sets that are `known` from the store stand in for those of a repository that cannot be read just now.
         """
         sets: list[SetView] = []
+        dumps: list[SetView] = []
         errors: list[str] = []
         listings = await asyncio.gather(*(self._planner.listing(observed, name) for name in repositories))
         for name, listing in zip(repositories, listings, strict=True):
@@ -356,7 +375,9 @@ class StackTransfers:
                     sets.append(records.listed_set(backup, name))
                 else:
                     errors.append(f"the set of {time_text(backup.time_s)} in {name} cannot be restored: {backup.fault}")
-        return sets, errors
+            unsealed = dumps_of(listing, observed.stack.cluster, observed.stack.name)
+            dumps += (records.listed_set(backup, name) for backup in unsealed)
+        return sets, dumps, errors
 
 
 def _removed_note(stack: str) -> str:

@@ -15,12 +15,12 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.stack_history import current_deploy, policy_of
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
-from skep.model.backup_policy import WITHOUT_STOP
+from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackStep, StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
-from skep.planner.stacks.before_release import WAY_PAST, backup_for, release_id, with_set_of
+from skep.planner.stacks.before_release import AFTER_FAILURE, WAY_PAST, backup_for, release_id, with_backup, with_set_of
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
@@ -46,23 +46,30 @@ class ReleaseBackups:
         policy = policy_of(document)
         if deploy.set_id or self._passed.get(document.key.name) == release_id(document.history[0]):
             return OPEN
-        if deploy.backup_due:
-            if not await self.requests.forbids_set(document):
-                return await self._back_up(document)
-            # A user has started or stopped a service since the set became due.
-            await self._store(document, replace(deploy, backup_due=False))
-        elif policy and policy.before_release and not deploy.restores:
-            if failed := await self.requests.failed_release(document):
-                await self._store(document, with_set_of(deploy, failed))
-            elif not deploy.no_backup and await self._wants_set(document):
+        if deploy.backup_due or (policy and policy.before_release and not deploy.restores):
+            failed = await self.requests.failed_release(document)
+            if await self._wants_set(document, follows_failure=failed is not None):
+                if deploy.backup_due:
+                    return await self._back_up(document, failed)
                 await self._store(document, replace(deploy, backup_due=True))
                 return Gated(_BACKING_UP)
+            if failed or deploy.backup_due:
+                await self._store(document, replace(with_set_of(deploy, failed or deploy), backup_due=False))
         await self._cancel_outdated(document)
         self._passed[document.key.name] = release_id(document.history[0])
         return OPEN
 
-    async def _wants_set(self, document: SpecDocument) -> bool:
-        return not await self.requests.forbids_set(document) and await self.requests.needs_set(document)
+    async def _wants_set(self, document: SpecDocument, *, follows_failure: bool) -> bool:
+        """Whether the deploy needs a backup. That can end while it is due, as when a user starts or stops a service."""
+        deploy = current_deploy(document)
+        own = backup_for(document.history[0], self.transfers.records.of(document.key.name), self.clock.wall_s())
+        if deploy.no_backup or (own and own.state is TransferState.SKIPPED):
+            return False
+        if deploy.backup_due and (policy := policy_of(document)) and policy.before_release != AUTO:
+            follows_failure = False  # it was promised a set before the last release was seen to fail
+        if await self.requests.forbids_set(document, follows_failure=follows_failure):
+            return False
+        return deploy.backup_due or await self.requests.needs_set(document)
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> None:
         await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
@@ -77,21 +84,33 @@ class ReleaseBackups:
                 why = f"generation {document.generation} needs no backup"
                 await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
 
-    async def _back_up(self, document: SpecDocument) -> Gated:
-        """Start or follow the deploy's backup. After its success, store the set and open the gate."""
+    async def _back_up(self, document: SpecDocument, failed: Deploy | None) -> Gated:
+        """Start or follow the deploy's backup. After its success, store the set and open the gate.
+
+        `failed` is the release that this deploy fixes, if any.
+        """
         record = self.transfers.records.of(document.key.name)
         revision = document.history[0]
         if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
-            return await self._start(document)
-        if transfer.is_active:
+            if failed and (running := self._backup_past_its_dumps(record.stack)):
+                # Its files may wait for this very deploy, so its dumps must do.
+                await self._store(document, with_backup(current_deploy(document), running, failed))
+                return OPEN
+            return await self._start(document, follows_failure=failed is not None)
+        if transfer.is_active or transfer.state is TransferState.SKIPPED:  # after a skip, the next call opens the gate
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
         if transfer.state is not TransferState.SUCCEEDED:
             return _held(document, transfer.error or transfer.message or f"it was {transfer.state}")
-        taken = Deploy(set_id=transfer.set_id, set_s=transfer.set_s, set_repository=transfer.repository)
-        await self._store(document, with_set_of(current_deploy(document), taken))
+        await self._store(document, with_backup(current_deploy(document), transfer, failed))
         return OPEN
 
-    async def _start(self, document: SpecDocument) -> Gated:
+    def _backup_past_its_dumps(self, stack: str) -> StackTransfer | None:
+        """The stack's running backup, if it has saved its dumps and is at its files."""
+        transfers = self.transfers.records.document(stack).transfers
+        at_files = (stored for stored in transfers if stored.transfer.step is StackStep.VOLUMES)
+        return next((stored.transfer for stored in at_files if stored.saved_dumps), None)
+
+    async def _start(self, document: SpecDocument, *, follows_failure: bool) -> Gated:
         stack = document.key.name
         generation = document.generation
         if waiting := await self._wait_for_other(stack):
@@ -100,8 +119,10 @@ class ReleaseBackups:
         why = f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
         request = replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
-        if (policy := policy_of(document)) and policy.before_release == WITHOUT_STOP:
-            request = replace(request, never_stops=True)
+        if (policy := policy_of(document)) and policy.before_release is not True:
+            request = replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
+        if follows_failure and request.must_be_quick:
+            request = replace(request, without_files=AFTER_FAILURE)
         try:
             await self.transfers.start(request)
         except (NotFoundError, RefusedError) as error:

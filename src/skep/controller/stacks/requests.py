@@ -34,7 +34,7 @@ from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
-from skep.model.backup_policy import WITHOUT_STOP
+from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
@@ -57,7 +57,17 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks import compose_projects, compose_rules
 from skep.planner.stacks import on_engine as engine_stacks
-from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, stopped_by_set, unsaved_note
+from skep.planner.stacks.before_release import (
+    AFTER_FAILURE,
+    WAY_PAST,
+    BackupScope,
+    backup_note,
+    backup_scope,
+    changed_images,
+    failed_release,
+    kept_note,
+    unsaved_note,
+)
 from skep.planner.stacks.objects import data_of
 from skep.planner.volumes.paths import path_notes
 from skep.specs.canonical import to_json
@@ -65,7 +75,7 @@ from skep.store.documents import SpecDocument, spec_of
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
-_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Backup|[^.]+\.DependsOn)\b")
+_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Backup|Defaults|[^.]+\.DependsOn)\b")
 """The fields of a stack that the plans of its services and objects do not show."""
 
 
@@ -231,6 +241,8 @@ class StackRequests:
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
             if any(own.field.startswith("Backup.") for own in plan.fields):
                 changes += ("backup policy changed",)
+            if any(own.field == "Defaults" for own in plan.fields):
+                changes += ("new defaults",)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             mark = options.marks.get(spec.name)
             delivery = None
@@ -309,27 +321,24 @@ class StackRequests:
             return False, survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
         if not (policy and policy.before_release and changed):
             return False, ""
-        return await self._release_plan(survey, policy.to, changed, options)
+        return await self._release_plan(survey, policy, changed, options)
 
     async def _release_plan(
-        self, survey: StackSurvey, repository: str, changed: Sequence[str], options: ApplyOptions
+        self, survey: StackSurvey, policy: StackPolicy, changed: Sequence[str], options: ApplyOptions
     ) -> tuple[bool, str]:
         """Like `_data_plan`, for a release whose policy asks for a set. `changed` are the services with new images."""
-        before = survey.before
-        if before and (failed := await self.failed_release(before)):
-            kept = f"Set {failed.set_id} from before it is kept" if failed.set_id else "That release took none either"
-            return False, f"no backup comes first, because the last release has not succeeded. {kept}"
+        scope = await self._backup_scope(survey)
+        failed = await self.failed_release(survey.before) if survey.before else None
+        if failed and not await self._dumps_after_failure(survey, policy, scope):
+            return False, f"no backup comes first, because {AFTER_FAILURE}. {kept_note(failed)}"
         if options.no_backup:
             return False, "warning: no backup comes first, because of --no-backup"
-        if stops := await self._forbidden_stops(survey):
+        if scope.is_forbidden_by(policy):
             advice = f"To take one, first run `skep stack backup {survey.spec.name} --wait`"
-            return False, f"no backup comes first, because that would stop {', '.join(stops)}. {advice}"
+            return False, f"no backup comes first, because that would stop {', '.join(scope.stops)}. {advice}"
         if refusal := self.pause.refusal(WAY_PAST):
             return True, f"warning: the deploy needs a backup first, but {refusal}"
-        return (
-            True,
-            f"the stack is first backed up to {repository} as it runs now, for the image of {', '.join(changed)}",
-        )
+        return True, backup_note(policy, scope, changed, follows_failure=failed is not None)
 
     async def _at_risk(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages
@@ -348,27 +357,36 @@ class StackRequests:
         )
         return sorted({*changed_images(services, survey.workloads, own), *unknown})
 
-    async def _forbidden_stops(self, survey: StackSurvey) -> list[str]:
-        """The services that a set before this release would stop, if the policy allows no stop for it.
+    async def _backup_scope(self, survey: StackSurvey) -> BackupScope:
+        """Work out what a set before this release would hold and stop.
 
         That set is of the stack as it runs, so a dump that only the new file has does not count.
         """
         stack = survey.spec.name
         policy = survey.spec.contents.backup
-        if policy is None or policy.before_release != WITHOUT_STOP:
-            return []
         specs = _stored_workloads(survey)
         members = members_of(stack, policy, specs, await self.volumes.pins.stored(survey.cluster.name)).members
         graph = graph_of([*(running_revisions(survey.before) if survey.before else ()), survey.spec])
         stopped = {name for name, document in survey.stored.items() if must_not_run(document)}
-        return stopped_by_set(stack, members, specs, graph, stopped)
+        return backup_scope(stack, members, specs, graph, stopped)
 
-    async def forbids_set(self, document: SpecDocument) -> bool:
-        """Whether a set before the stored deploy would stop a service now, and the policy allows no stop for it."""
-        spec = stack_of(document.spec)
-        if spec.contents.backup is None or spec.contents.backup.before_release != WITHOUT_STOP:
+    async def _dumps_after_failure(self, survey: StackSurvey, policy: StackPolicy, scope: BackupScope) -> bool:
+        """Whether the deploy after a failed release saves the dumps. It must not wait for a database that it fixes."""
+        if policy.before_release != AUTO or not scope.dumps:
             return False
-        return bool(await self._forbidden_stops(await self.survey(spec, [spec])))
+        return not await self._is_rolling([survey.stored[name] for name in scope.dumps])
+
+    async def forbids_set(self, document: SpecDocument, *, follows_failure: bool) -> bool:
+        """Whether the stored deploy must do without a backup now: for a stop, or because of a failed release."""
+        spec = stack_of(document.spec)
+        policy = spec.contents.backup
+        if policy is None or policy.before_release is True:
+            return follows_failure
+        survey = await self.survey(spec, [spec])
+        scope = await self._backup_scope(survey)
+        if follows_failure:
+            return not await self._dumps_after_failure(survey, policy, scope)
+        return scope.is_forbidden_by(policy)
 
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
@@ -386,9 +404,12 @@ class StackRequests:
         owned = (await OwnedWorkloads(self.catalog).of(document.key.name)).values()
         reached = max((workload.owner.generation for workload in owned if workload.owner), default=0)
         running = [workload for workload in owned if not (workload.stopped or workload.removed)]
-        records = [await self.services.observations.record(workload.key) for workload in running]
-        is_rolling = any(record.settled < own.generation for own, record in zip(running, records, strict=True))
-        return failed_release(since_deletion(document), reached, is_rolling=is_rolling)
+        return failed_release(since_deletion(document), reached, is_rolling=await self._is_rolling(running))
+
+    async def _is_rolling(self, workloads: Sequence[SpecDocument]) -> bool:
+        """Whether the rollout of any of these workloads has not succeeded."""
+        records = [await self.services.observations.record(workload.key) for workload in workloads]
+        return any(record.settled < own.generation for own, record in zip(workloads, records, strict=True))
 
     async def _rerun_notes(self, survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[str]:
         """Name the jobs that a rollback runs again. On an unreachable cluster, any changed one may."""

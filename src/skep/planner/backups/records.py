@@ -104,7 +104,7 @@ def _damage_text(stored: StoredTransfer, item: TransferItem) -> str:
     transfer = stored.transfer
     volume = item.volume
     if transfer.stack:
-        repeat = restore_command(transfer.stack, stored.source_stack)
+        repeat = restore_command(transfer.stack, stored.source_stack, stored.selected)
         if stored.set_id:
             repeat += f" --at {stored.set_id} --from {transfer.repository}"
         undo = " && ".join(undo_commands(stored))

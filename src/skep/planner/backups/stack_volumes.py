@@ -242,6 +242,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         set_id=request.set_id,
         source_stack=request.source_stack,
         may_stop=request.may_stop,
+        selected=request.selected,
     )
 
 

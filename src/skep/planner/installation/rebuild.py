@@ -25,11 +25,22 @@ from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.constraints import constraint_parts, explain_unmet, is_open, node_meets
-from skep.planner.sets.choice import is_taken_by, newest_set, passed_over, sets_of
+from skep.planner.sets.choice import (
+    command_for,
+    dumps_of,
+    is_taken_by,
+    newer_dump_notes,
+    newest_set,
+    passed_over,
+    sets_of,
+)
 from skep.planner.sets.gaps import host_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
 from skep.planner.volumes.pins import linked, pinned_by, stack_mates, stack_rank, unmet_constraints
+
+_AFTER_REBUILD = "after the rebuild and `skep resume`"
+"""When a dump can be loaded: its restore first saves the current data, and a paused site writes no snapshot."""
 
 # --- The folder alone
 
@@ -232,6 +243,10 @@ def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
     sets = [backup for backup in sets if is_taken_by(backup, findings.at_s)]
     when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
     why = f": {sets[-1].fault or 'the last set of its stack lacks it'}" if sets else ""
+    unsealed = dumps_of(listing, cluster, cover.stack, findings.at_s)
+    if dumps := [backup for backup in unsealed if any(part.volume == cover.volume for part in backup.parts)]:
+        why += f". It has a dump of {time_text(dumps[-1].time_s)}, without the stack's files"
+        why += f". To load that {_AFTER_REBUILD}, run {command_for(dumps[-1])}"
     return f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}{why}"
 
 
@@ -334,6 +349,7 @@ def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
             yield f"several Swarms named {findings.cluster} have backed up volume {volume}. This takes the newest"
         return
     yield from passed_over(findings.listings[fill.repository], fill.backup, findings.at_s, is_rebuild=True)
+    yield from newer_dump_notes(findings.listings[fill.repository], fill.backup, findings.at_s, _AFTER_REBUILD)
     if others := [part.volume for part in fill.backup.parts if part.volume not in fill.nodes]:
         yield f"the set of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
     for workload in services_of(fill.stack, findings.workloads).values():

@@ -8,7 +8,8 @@ transfer*. It leaves the real volumes to one ordinary transfer of `planner/backu
 Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the state machine.
 
 - Planning: `observation.py` is the input, `choice.py` picks the set, and `plans.py` adds parts, nodes and notes.
-  `other_stacks.py` fits a set to another stack than its own.
+  `other_stacks.py` fits a set to another stack than its own, and `selection.py` to some of its services.
+  `dumps_only.py` says when a backup does without the files.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
   `recipes.py` has skep's own commands for `x-skep.database`.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
@@ -20,6 +21,6 @@ Why the data is safe:
 
 - Only the volume transfer stops services and overwrites their volumes.
 - A copy gets a real volume only while that transfer has marked it as partial, so that no service starts on it.
-- A set is sealed only after each of its parts was seen to succeed.
+- A set is sealed only after each of its parts was seen to succeed. Dumps without a seal never count as a set.
 - Retention never lets a broken set take the place of a whole one, nor any other that of a scheduled one.
 """

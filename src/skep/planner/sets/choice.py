@@ -20,6 +20,24 @@ def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
     return [backup for backup in listing.sets if (backup.cluster, backup.stack) == (cluster, stack)]
 
 
+def dumps_of(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> list[BackupSet]:
+    """The stack's backups that have only dumps, up to `at_s` if given, oldest first."""
+    own = (backup for backup in listing.dumps if (backup.cluster, backup.stack) == (cluster, stack))
+    return [backup for backup in own if is_taken_by(backup, at_s)]
+
+
+def newer_dump_notes(listing: Listing, chosen: BackupSet, at_s: float = 0.0, when: str = "afterwards") -> list[str]:
+    """Name the last dump of each service, if it is newer than the chosen set, and the command that loads it `when`."""
+    newer = (dumps for dumps in dumps_of(listing, chosen.cluster, chosen.stack, at_s) if dumps.time_s > chosen.time_s)
+    last_by_service = {service: dumps for dumps in newer for service in dumps.dumped_services}
+    return [
+        f"{chosen.stack}_{service} has a newer dump, of {time_text(dumps.time_s)}, without the files of that time. "
+        f"To load it {when}, run {command_for(replace(dumps, selected=(service,)))}"
+        for service, dumps in last_by_service.items()
+        if not chosen.selected or service in chosen.selected
+    ]
+
+
 def newest_set(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> BackupSet | None:
     """The newest whole set, up to `at_s` if given. Those of an earlier Swarm count only if this one has none."""
     whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and is_taken_by(backup, at_s)]
@@ -39,15 +57,21 @@ def chosen_set(
         if len(named) > 1:
             raise RefusedError(f"{len(named)} backups start with {id}. Give more of the ID")
         if not named:
+            if dumps := [backup for backup in listing.dumps if backup.stack == stack and backup.id.startswith(id)]:
+                raise RefusedError(_only_dumps(dumps[-1]))
             raise NotFoundError(f"{missing}: see `skep stack backups {stack}`")
         return _require_whole(named[0])
     own = sets_of(listing, cluster, stack)
     if in_time := [backup for backup in own if is_taken_by(backup, at_s)]:
         return _require_whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
+    if dumps := dumps_of(listing, cluster, stack, at_s):
+        until = f" up to {time_text(at_s)}" if at_s else ""
+        lack = f"repository {repository} has no complete backup of stack {stack}{until}"
+        raise NotFoundError(f"{lack}: {_only_dumps(dumps[-1])}")
     if own:
         raise NotFoundError(f"{missing} up to {time_text(at_s)}. The oldest is of {time_text(own[0].time_s)}")
     if foreign := [backup for backup in every if backup.is_whole]:
-        way = f"For the newest of cluster {foreign[-1].cluster}, run {_command(foreign[-1])}"
+        way = f"For the newest of cluster {foreign[-1].cluster}, run {command_for(foreign[-1])}"
         raise NotFoundError(f"{missing} of cluster {cluster}. {way}")
     raise NotFoundError(missing)
 
@@ -62,7 +86,7 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
     return broken + [
         f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
-        f"{size_text(chosen.size_bytes)}. To take it, run {_command(last, is_rebuild=is_rebuild)}"
+        f"{size_text(chosen.size_bytes)}. To take it, run {command_for(last, is_rebuild=is_rebuild)}"
         for origin, last in last_by_origin.items()
         if origin not in (chosen.origin, listing.origin)
     ]
@@ -106,7 +130,12 @@ def _unusable(backup: BackupSet) -> str:
     return f"the backup of stack {backup.stack} of {time_text(backup.time_s)} cannot be restored: {backup.fault}"
 
 
-def _command(backup: BackupSet, *, is_rebuild: bool = False) -> str:
+def _only_dumps(backup: BackupSet) -> str:
+    return f"backup {backup.id[:ID_SHOWN]} has only dumps. To restore those, run {command_for(backup)}"
+
+
+def command_for(backup: BackupSet, *, is_rebuild: bool = False) -> str:
+    """The command that restores this very backup, in backticks."""
     if is_rebuild:
         return f"`skep install --restore --at {time_text(backup.time_s)}`"
     return f"`{backup.restore_command} --at {backup.id[:ID_SHOWN]}`"

@@ -2,7 +2,7 @@
 
 A step starts when those that it follows are done, so independent steps overlap. Between QUEUED and CLEAN:
 
-- A backup: DUMP each database, save the other VOLUMES, SAVE each dump, and SEAL the set.
+- A backup: DUMP each database, SAVE each dump, save the other VOLUMES, and SEAL the set.
 - A restore: FETCH each dump, and load it. Then fill the real VOLUMES.
 - A drill: FETCH each part, and load each dump. A service with `verify` and no dump gets a COPY on the fetched files.
 
@@ -73,19 +73,18 @@ def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]
 def _backup(graph: Graph, begin: int, stored: StoredStackTransfer) -> None:
     """Add the steps of a backup.
 
-    The dumps come before the files, so that each row of a database finds the upload that it names. They are saved to
-    the repository one by one, beside the files. If the files need a stop, the dumps wait, to keep that stop short.
+    The dumps come before the files, so that each row of a database finds the upload that it names. They reach the
+    repository first, one by one, so that no wait or failure of the files can cost them.
     """
     parts = stored.transfer.parts
-    dumps = [part for part in parts if part.service]
-    before_save = [graph.add(StackStep.DUMP, [begin], part) for part in dumps]
-    if files := [item for item in stored.items_by_volume.values() if not item.is_dump]:
-        volumes = graph.add_last(StackStep.VOLUMES)
-        if not all(item.is_running for item in files):
-            before_save = [volumes]
-    for part in dumps:
-        before_save = [graph.add(StackStep.SAVE, before_save, part)]
-    graph.add_last(StackStep.SEAL, parts[0])
+    dumps = {graph.add(StackStep.DUMP, [begin], part): part for part in parts if part.service}
+    last_save = begin
+    for dumped, part in dumps.items():
+        last_save = graph.add(StackStep.SAVE, [last_save, dumped], part)
+    if any(not item.is_dump for item in stored.items_by_volume.values()):
+        graph.add_last(StackStep.VOLUMES)
+    if not stored.transfer.dumps_only:
+        graph.add_last(StackStep.SEAL, parts[0])
 
 
 def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> None:

@@ -23,7 +23,8 @@ from skep.planner.volumes.sites import SwarmData
 
 def offered_to(found: Listing, stack: str) -> Listing:
     """Note in each set which stack is to get it, so that no advice names a restore of the source itself."""
-    return replace(found, sets=tuple(replace(backup, into=stack) for backup in found.sets))
+    sets = tuple(replace(backup, into=stack) for backup in found.sets)
+    return replace(found, sets=sets, dumps=tuple(replace(backup, into=stack) for backup in found.dumps))
 
 
 def mount_points(stack: CoveredStack) -> dict[str, str]:

@@ -67,6 +67,7 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
         gives_way=request.gives_way,
         created_s=now_s,
         source_stack=request.source_stack,
+        selected=request.selected,
     )
     return StoredStackTransfer(transfer, owner, request)
 
@@ -74,7 +75,7 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
 def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[str]) -> StoredStackTransfer:
     """Name the set that is read. The transfer keeps the warnings, because a script may never see the plan."""
     transfer = replace(stored.transfer, set_id=backup.id, set_s=backup.time_s, warning="; ".join(warnings))
-    return replace(stored, transfer=transfer)
+    return replace(stored, transfer=replace(transfer, dumps_only=backup.dumps_only))
 
 
 def volumes_request(
@@ -99,6 +100,8 @@ def volumes_request(
         no_save=request.no_save or bool(request.fill),
         source_stack=request.source_stack,
         ignore_space=request.ignore_space,
+        may_stop=request.may_stop and not request.never_stops,
+        selected=request.selected,
     )
 
 
@@ -455,12 +458,7 @@ def plan_view(
 
 
 def require_consent(stored: StoredStackTransfer, plan: StackTransferPlanView) -> None:
-    """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's.
-
-    A stop that the request forbids is always refused.
-    """
-    if plan.stops and stored.request and stored.request.never_stops:
-        raise RefusedError(f"it would stop {listing(list(plan.stops))}, which the policy does not allow for a release")
+    """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's."""
     has_consent = stored.is_rebuild or (stored.request is not None and stored.request.force)
     if plan.losses and not has_consent:
         way = f"run `skep stack backup {plan.stack} --yes`" if plan.kind is BACKUP else "use --yes"

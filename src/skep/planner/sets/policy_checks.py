@@ -5,10 +5,10 @@ The policy backs the stack up in *sets*. Its *members* are the volumes that a se
 
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.backup_policy import WITHOUT_STOP, StackPolicy
+from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.databases import is_within, login_fault, login_variables
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
@@ -119,6 +119,8 @@ class PolicyEffects:
     unchecked: the services with commands whose file has no health check.
     file_notes: the risks of the volumes that are read while in use, and the dumps that would save a stop.
     databases: the services with `x-skep.database`.
+    freezes: the services that a backup freezes if they write meanwhile.
+    lacks_freeze: the policy asks for a freeze, and the cluster cannot do that. `data` has those members as stopped.
     """
 
     policy: StackPolicy
@@ -127,23 +129,36 @@ class PolicyEffects:
     unchecked: tuple[str, ...]
     file_notes: tuple[str, ...]
     databases: tuple[str, ...]
+    freezes: tuple[str, ...]
+    lacks_freeze: bool
 
 
 def policy_effects(
-    stack: str, contents: StackContents, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
+    stack: str,
+    contents: StackContents,
+    specs: Sequence[WorkloadSpec],
+    pins: Mapping[str, Pin],
+    *,
+    can_freeze: bool = True,
 ) -> PolicyEffects | None:
     """Work out the effects of a stack's policy, or None if it has none. `specs` are all workloads of the cluster."""
     if contents.backup is None:
         return None
     data = members_of(stack, contents.backup, specs, pins)
+    frozen = {member.volume for member in data.members if member.while_ == "frozen"}
+    lacks_freeze = bool(frozen) and not can_freeze
+    if lacks_freeze:
+        members = (replace(member, while_="stopped") if member.volume in frozen else member for member in data.members)
+        data = replace(data, members=tuple(members))
     stopped = {member.volume for member in data.members if member.while_ == "stopped"}
     stops = stopped_for(stopped, specs, graph_of([StackSpec(stack, contents)]))
+    freezes = tuple(name for name in stopped_for(frozen, specs, graph_of([])) if name not in stops)
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     waited_for = (spec for spec in commanded if not origin_of(spec).options.database)  # a recipe has its own check
     unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
     databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
     notes = tuple(file_notes(data.members, specs))
-    return PolicyEffects(contents.backup, data, tuple(stops), unchecked, notes, databases)
+    return PolicyEffects(contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze)
 
 
 def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
@@ -171,17 +186,40 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
 def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
     """Say where and when the stack is backed up, and what the backups hold."""
     policy = effects.policy
-    is_release_skipped = policy.before_release == WITHOUT_STOP and bool(effects.stops)
+    members = effects.data.members
+    takes_dumps = policy.before_release == AUTO and any(member.dumped_by for member in members)
+    avoids_stop = bool(effects.stops) and not isinstance(policy.before_release, bool)
+    is_release_skipped = avoids_stop and not takes_dumps
     times = [due_text(policy.schedule, policy.timezone, now_s)] if policy.schedule else []
     if policy.before_release and not is_release_skipped:
-        times.append("before each new image")
+        times.append(f"before each new image{_release_limit(effects)}")
     when = ", and ".join(times) or f"only by `skep stack backup {stack}`"
-    volumes = ", ".join(member.volume for member in effects.data.members)
-    outage = "" if effects.stops else ". No service stops for it"
-    yield f"stack {stack} is backed up to {policy.to} {when}{outage}"
+    volumes = ", ".join(member.volume for member in members)
+    yield f"stack {stack} is backed up to {policy.to} {when}{_outage_text(effects)}"
     yield f"each backup holds {volumes}. {kept_text(policy.keep)}"
     if is_release_skipped:
         yield f"no backup is taken before a new image, because that would stop {listing(list(effects.stops))}"
+
+
+def _release_limit(effects: PolicyEffects) -> str:
+    """The words that limit the backup before a release, or "" if it is always complete."""
+    are_dumped = [bool(member.dumped_by) for member in effects.data.members]
+    if effects.policy.before_release != AUTO or all(are_dumped):
+        return ""
+    if effects.stops:
+        return " (only its dumps)"
+    return " (only its dumps, if the files take over a minute)" if any(are_dumped) else " if that takes under a minute"
+
+
+def _outage_text(effects: PolicyEffects) -> str:
+    """The sentence on what a backup costs the services, apart from the stops that `_stop_notes` describes."""
+    if effects.lacks_freeze and effects.stops:
+        return ". It needs a stop, because skep can freeze services only on hosts with SSH and systemd"
+    if effects.stops:
+        return ""
+    if effects.freezes:
+        return f". It may freeze {listing(list(effects.freezes))} for a moment, and needs a stop only if that fails"
+    return ". No service stops for it"
 
 
 def _drill_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:

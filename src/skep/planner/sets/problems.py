@@ -26,6 +26,9 @@ _FAILED = {BACKUP: "BackupFailed", RESTORE: "RestoreFailed", DRILL: "DrillFailed
 PLANNING_S = 120.0
 """The grace period before a due time counts as overdue: it is stored only after the jobs of its plan."""
 
+FILES_LATE_S = 26 * 3600.0
+"""How long backups that cannot freeze may leave the files out: a day of 25 hours, and an hour for a slower backup."""
+
 
 def stack_problems(
     record: StackTransferRecord,
@@ -51,23 +54,35 @@ def stack_problems(
             if now_s < late_s:
                 continue
             last = next((transfer for transfer in record.transfers if transfer.kind is kind), None)
-            why = (last.error or last.message) if last and last.state is not TransferState.SUCCEEDED else ""
+            why = (last.error or last.message or last.warning) if last and not last.is_complete else ""
             problem = _problem(record, covered.cluster, kind, OVERDUE[kind], f"its {kind} is overdue")
             problems.append(replace(problem, error=why, since_s=late_s))
     return problems
 
 
 def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
-    """The failures that no success has followed, newest first. The drill of an older set mends no failed drill."""
+    """The failures that no later success has made up for, newest first."""
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
-        is_mended = any(kind is not DRILL or _is_as_new(success, transfer) for success in passed)
+        is_mended = any(_makes_up_for(success, transfer) for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
         elif transfer.state is TransferState.FAILED and not is_mended:
             found.append(transfer)
     return found
+
+
+def _makes_up_for(success: StackTransfer, failure: StackTransfer) -> bool:
+    """Whether a later success of the same kind has done the work of a failed transfer."""
+    if success.kind is DRILL:
+        return _is_as_new(success, failure)
+    if success.is_complete:
+        return True
+    if success.kind is RESTORE:
+        return {part.volume for part in failure.parts} <= {part.volume for part in success.parts}
+    # Dumps are enough for a release. They also show that the schedule works again, unless it has failed at the files.
+    return bool(failure.release) or (bool(success.due_s) and not failure.dumps_only)
 
 
 def _is_as_new(success: StackTransfer, failure: StackTransfer) -> bool:
@@ -78,18 +93,25 @@ def _is_as_new(success: StackTransfer, failure: StackTransfer) -> bool:
 def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
     """The wall time from which a schedule is overdue.
 
-    Due times during the last success were skipped for it, so they do not count.
+    Due times during the last success were skipped for it, so they do not count. A backup that could not freeze its
+    writers has served its due time, until the files have had no backup for FILES_LATE_S.
     """
     last = record.last_proof if kind is DRILL else (record.last_good or record.lost_backup)
     own = [transfer for transfer in record.transfers if transfer.kind is kind]
     last_s = last.ended_s if last else 0.0
     if is_future(last_s, now_s):  # it must not put the alert off, so the success before it counts
-        last_s = last_past_s((good.ended_s for good in own if good.state is TransferState.SUCCEEDED), now_s)
+        last_s = last_past_s((good.ended_s for good in own if good.is_complete), now_s)
     since_s = max(start.since_s, min(now_s, last_s))
     missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None or now_s - turn_s(record, kind, now_s) < PLANNING_S
     grace_s = LATE_MAX_S if is_catching_up else PLANNING_S
-    return overdue_s(Recurrence(start.schedule, start.timezone, since_s, missed, grace_s))
+    work = Recurrence(start.schedule, start.timezone, since_s, missed, grace_s)
+    served = (due for due in own if due.due_s and due.state in (TransferState.SUCCEEDED, TransferState.SKIPPED))
+    unfrozen_s = last_past_s((due.ended_s for due in served if due.freeze_fault), now_s)
+    if unfrozen_s <= since_s:
+        return overdue_s(work)
+    files_late_s = max(overdue_s(work), since_s + FILES_LATE_S)
+    return min(files_late_s, overdue_s(replace(work, since_s=unfrozen_s)))
 
 
 def _problem(

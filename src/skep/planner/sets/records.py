@@ -51,7 +51,7 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
     kept = []
     kind = new.transfer.kind
     for stored in (new, *document.transfers):
-        category = (stored.transfer.kind, stored.transfer.state)
+        category = (stored.transfer.kind, stored.transfer.state, stored.transfer.is_complete)
         seen[category] += 1
         if seen[category] <= KEPT or stored.is_unfinished:
             kept.append(stored)
@@ -60,12 +60,15 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
 
 
 def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
-    """Replace a transfer. Its success is noted in the same write."""
+    """Replace a transfer. Its success, and its use of the day's stop, are noted in the same write."""
     transfer = changed.transfer
     before = document.named(changed.transfer.id)
     good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
-    has_just_succeeded = before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED
+    has_stopped_instead = transfer.freeze_fault and changed.volumes and changed.volumes.may_stop
+    if transfer.is_active and transfer.due_s and has_stopped_instead:
+        document = replace(document, unfrozen_due_s=transfer.due_s)
+    has_just_succeeded = before and before.transfer.is_active and transfer.is_complete
     if not has_just_succeeded or transfer.source_stack:  # another stack's set is no backup of this one
         return document
     if transfer.kind is StackTransferKind.DRILL:
@@ -81,9 +84,9 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
 
 
 def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
-    """By volume, its dump in the newest good set that has one. A set of a stopped database has none."""
+    """By volume, its dump in the newest good backup that has one. A set of a stopped database has none."""
     backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
-    good = [record.last_good, *(backup for backup in backups if backup.state is TransferState.SUCCEEDED)]
+    good = [*(backup for backup in backups if backup.state is TransferState.SUCCEEDED), record.last_good]
     return {part.volume: part for backup in reversed(good) if backup for part in backup.parts if part.service}
 
 
@@ -119,7 +122,7 @@ def reservation_of(transfer: StackTransfer) -> Reservation:
 
 
 def listed_set(backup: BackupSet, repository: str) -> SetView:
-    """The view of a whole set."""
+    """The view of a whole set, or of the dumps of a backup without a seal."""
     parts = tuple(
         StackPartView(
             part.volume,

@@ -1,8 +1,9 @@
 """The words for a stack transfer: the sentences of its steps, and its events."""
 
+from skep.model.backup_sets import restore_command
 from skep.model.databases import contents_text
 from skep.model.durations import duration_text, time_text
-from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
+from skep.model.sets import StackStep, StackTransfer, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.model.sizes import size_text
 from skep.model.transfers import TransferState
 from skep.planner.backups.reports import ID_SHOWN, subject_of
@@ -43,6 +44,15 @@ def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: boo
     )
 
 
+def saved_dumps_note(stored: StoredStackTransfer) -> str:
+    """Say which dumps a backup has saved before it failed, and how to restore them."""
+    transfer = stored.transfer
+    services = [part.service for part in stored.saved_dumps]
+    source = f"--at {transfer.set_id[:ID_SHOWN]} --from {transfer.repository}"
+    command = f"{restore_command(transfer.stack, services=services)} {source}"
+    return f"the dump of {listing(services)} is saved, and `{command}` restores it"
+
+
 def event_of(transfer: StackTransfer) -> tuple[str, str]:
     """The reason and the message of the event for a transfer's start or end."""
     state = transfer.state
@@ -52,17 +62,19 @@ def event_of(transfer: StackTransfer) -> tuple[str, str]:
         return f"{reason}Started", f"{subject_of(transfer)} was started by {transfer.who}{why}"
     facts = _results(transfer) if state is TransferState.SUCCEEDED else [transfer.error or transfer.message]
     verb = f"has {state}" if state in (TransferState.SUCCEEDED, TransferState.FAILED) else f"was {state}"
-    return (
-        reason + state.title(),
-        f"{subject_of(transfer)} {verb}: {'; '.join(filter(None, (*facts, transfer.warning)))}",
-    )
+    details = "; ".join(filter(None, (*facts, transfer.warning)))
+    if transfer.kind is StackTransferKind.BACKUP and state is TransferState.SUCCEEDED and transfer.dumps_only:
+        return "StackDumpsSaved", f"{subject_of(transfer)} has ended: {details}"
+    return reason + state.title(), f"{subject_of(transfer)} {verb}: {details}"
 
 
 def _results(transfer: StackTransfer) -> list[str]:
     outage = f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}"
     source = f" of stack {transfer.source_stack}" if transfer.source_stack else ""
+    noun = "dumps" if transfer.dumps_only else "set"
     return [
-        f"set {transfer.set_id[:ID_SHOWN]}{source} of {time_text(transfer.set_s)} in {transfer.repository}",
+        f"only the volumes of {listing(list(transfer.selected))}" if transfer.selected else "",
+        f"{noun} {transfer.set_id[:ID_SHOWN]}{source} of {time_text(transfer.set_s)} in {transfer.repository}",
         size_text(transfer.size_bytes or 0),
         f"{transfer.proof} in {duration_text(round(transfer.restore_s, 1))}" if transfer.proof else "",
         *(
@@ -71,4 +83,5 @@ def _results(transfer: StackTransfer) -> list[str]:
             if part.contents
         ),
         outage if transfer.outage_s else "",
+        f"the writers were frozen for {duration_text(round(transfer.frozen_s, 2))}" if transfer.frozen_s else "",
     ]

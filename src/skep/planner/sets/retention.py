@@ -1,7 +1,8 @@
 """Decides which snapshots of a stack's sets are forgotten.
 
 A set consists of its parts, a snapshot for each volume, and of the seal, a snapshot that names them. They stay or go
-together. `planner/backups/retention.py` says what `keep` covers.
+together. `planner/backups/retention.py` says what `keep` covers. A dump without a seal stays at least until a newer
+set is whole.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -12,6 +13,7 @@ from skep.model.backup_sets import BackupSet, SetReason
 from skep.model.restic import Listing, Snapshot
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
+from skep.planner.backups.clocks import is_future
 from skep.planner.backups.retention import covered_by
 
 
@@ -63,6 +65,7 @@ def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> lis
     readable = sorted((backup for backup in reversed(sets) if backup.is_readable), key=lambda backup: -backup.time_s)
     kept = {backup.id for backup in _kept(readable, rules, now_s)}
     kept_parts = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
+    kept_parts |= _newest_dumps(listing.dumps, sets, now_s)
     # All snapshots of these sets stay, because no readable seal says which of them count.
     unsettled = {*rules.spared, *sealed} - {backup.id for backup in readable}
     unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
@@ -71,10 +74,18 @@ def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> lis
     return surplus_seals + surplus_parts
 
 
+def _newest_dumps(dumps: Sequence[BackupSet], sets: Sequence[BackupSet], now_s: float) -> set[str]:
+    """The snapshots of the dumps that no whole set has followed. A set from the future may be older than they are."""
+    times_s = (backup.time_s for backup in sets if backup.is_whole and not is_future(backup.time_s, now_s))
+    last_s = max(times_s, default=0.0)
+    return {part.snapshot for backup in dumps if backup.time_s >= last_s for part in backup.parts}
+
+
 def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[BackupSet]:
     """Make a broken set of the parts without a seal, unless their backup is known not to have succeeded.
 
-    A seal can be lost, and its parts may then be the only copy. `parts` has one for each set ID.
+    A seal can be lost, and its parts may then be the only copy. A backup that has succeeded with only its dumps is
+    treated alike, so `keep` covers it, and it takes no whole set's place. `parts` has one for each set ID.
     """
     backups = {transfer.set_id: transfer for transfer in rules.transfers if transfer.kind is StackTransferKind.BACKUP}
     for id, part in parts.items():

@@ -2,7 +2,7 @@
 
 `advance` takes a stored transfer and the facts, and returns the next state or a reason to wait. A step goes from
 `waiting` through `started` and `seen` to `done`; `graphs.py` lays the steps out. After a failure, the open steps are
-replaced by ABORT, which rolls back, and CLEAN.
+replaced by ABORT, which rolls back, and CLEAN. A backup that gives up only its files takes the same way.
 
 Each state is stored before anything is done for it, and all that is done can be repeated. Three rules keep the data:
 
@@ -25,10 +25,11 @@ from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.sets.app_outcomes import shortened
+from skep.planner.sets.dumps_only import why_given_up
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.other_stacks import sharing_refusals
-from skep.planner.sets.reports import describe_step
+from skep.planner.sets.reports import describe_step, saved_dumps_note
 
 BACKUP = StackTransferKind.BACKUP
 RESTORE = StackTransferKind.RESTORE
@@ -142,7 +143,7 @@ def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTran
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
     if step.kind is StackStep.VOLUMES and facts.volume_transfer:
-        return _follow_volume_transfer(stored, step, facts.volume_transfer)
+        return _follow_volume_transfer(stored, step, facts.volume_transfer, facts.now_s)
     if facts.error:
         return Wait(facts.error, STALL_S)
     without_job = {StackStep.QUEUED: _begin, StackStep.VOLUMES: _before_volume_transfer, StackStep.CLEAN: _clean}
@@ -203,9 +204,14 @@ def _with_result(stored: StoredStackTransfer, now_s: float) -> StoredStackTransf
     """Note the result once only the clean-up is left: a backup's size, or the proof and duration of the others."""
     if stored.outcome:
         return stored
-    if stored.transfer.kind is BACKUP:
-        return _with(stored, size_bytes=sum(part.size_bytes or 0 for part in stored.transfer.parts))
-    return _with(stored, proof=proof_of(stored), restore_s=max(0.0, now_s - stored.begun_s))
+    if stored.transfer.kind is not BACKUP:
+        return _with(stored, proof=proof_of(stored), restore_s=max(0.0, now_s - stored.begun_s))
+    if stored.transfer.due_s and stored.request and stored.request.without_files:
+        refused = _with(stored, error=stored.request.without_files, failed_step=StackStep.VOLUMES)
+        return _with_saved_dumps(replace(refused, outcome=TransferState.FAILED))
+    if stored.why_dumps_only:
+        stored = _warned(stored, f"only the dumps are saved, because {stored.why_dumps_only}")
+    return _with(stored, size_bytes=sum(part.size_bytes or 0 for part in stored.transfer.parts))
 
 
 def proof_of(stored: StoredStackTransfer) -> Proof:
@@ -228,7 +234,7 @@ def unloaded_dumps(stored: StoredStackTransfer) -> list[str]:
 def failed(stored: StoredStackTransfer, error: str, state: TransferState = TransferState.FAILED) -> StoredStackTransfer:
     """Fail or cancel a transfer: give up its open steps, and add ABORT and CLEAN. It stays active until these end.
 
-    A backup's snapshots need no undoing, because retention forgets the parts that no seal names.
+    A backup's snapshots need no undoing, because retention forgets the parts that no seal names, in due time.
     """
     graph = Graph([*map(_given_up, stored.steps)])
     abort = graph.add(StackStep.ABORT)
@@ -263,12 +269,24 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         stored = _with_volume_results(stored, volume_transfer)
     stored = _done(stored, step)
     if stored.transfer.kind is not RESTORE:
-        return stored
+        return _with_saved_dumps(stored)
     if volume_transfer and volume_transfer.transfer.state is TransferState.SUCCEEDED:
         # The volumes have the restored data after all, so the restore counts as a success.
         stored = _warned(stored, f"it was too late to go back: {error}")
         return replace(_with(stored, error="", failed_step=None), outcome=None)
     return _with(stored, error=f"{error.removesuffix('.')}. {_describe_volumes(volume_transfer)}")
+
+
+def _with_saved_dumps(stored: StoredStackTransfer) -> StoredStackTransfer:
+    """Note the dumps that a backup without a seal has saved. If it has only skipped its files, it succeeds."""
+    dumps = stored.saved_dumps
+    stored = _with(stored, dumps_only=bool(dumps))
+    if not dumps:
+        return stored
+    if stored.outcome is not TransferState.SKIPPED:
+        return _warned(stored, saved_dumps_note(stored))
+    stored = replace(stored, outcome=None, why_dumps_only=stored.transfer.error)
+    return _with(stored, parts=dumps, error="", failed_step=None)
 
 
 def _describe_volumes(volume_transfer: StoredTransfer | None) -> str:
@@ -397,8 +415,12 @@ def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts
     return Wait(describe_step(stored, step), STALL_S)
 
 
-def _follow_volume_transfer(stored: StoredStackTransfer, step: StoredStep, volume_transfer: StoredTransfer) -> Decision:
+def _follow_volume_transfer(
+    stored: StoredStackTransfer, step: StoredStep, volume_transfer: StoredTransfer, now_s: float
+) -> Decision:
     """Wait for the volume transfer, and fail if it fails. The wait has no limit, because that transfer has its own."""
+    if why := why_given_up(stored, volume_transfer, now_s):
+        return failed(stored, why, TransferState.SKIPPED)
     if volume_transfer.outcome:
         return failed(_with(stored, step=step.kind), volume_transfer.transfer.error, volume_transfer.outcome)
     if volume_transfer.transfer.is_active:
@@ -412,6 +434,7 @@ def _with_volume_results(stored: StoredStackTransfer, volume_transfer: StoredTra
         stored = _with_item(stored, item)
     result = volume_transfer.transfer
     stored = _with(stored, services=result.services, outage_s=result.outage_s, undo=undo_commands(volume_transfer))
+    stored = _with(stored, frozen_s=result.frozen_s, freeze_fault=result.freeze_fault)
     return stored if result.warning in stored.transfer.warning else _warned(stored, result.warning)
 
 
@@ -525,14 +548,16 @@ def _after_failure(
     """Repeat a step whose job has failed for a reason that can be mended. Otherwise fail the transfer."""
     cause = failure.cause
     retry = replace(step, state="waiting", tries=step.tries + 1)
-    is_first_write = step.kind is StackStep.SAVE and not stored.has_begun(StackStep.INIT, StackStep.VOLUMES)
+    has_written = bool(stored.saved_dumps) or stored.has_begun(StackStep.INIT, StackStep.VOLUMES)
+    is_first_write = step.kind is StackStep.SAVE and not has_written
     if cause is Cause.NO_REPOSITORY and is_first_write:
         # The first backup creates the repository. A later step does not, since the earlier parts would be missing.
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)
         return _with_step(replace(stored, steps=(*stored.steps, init)), replace(retry, after=(init.number,)))
-    beside = [other for other in stored.steps if other.kind is StackStep.VOLUMES and other.number not in step.after]
+    earlier = stored.steps[: step.number]
+    beside = [other for other in earlier if other.kind is StackStep.VOLUMES and other.number not in step.after]
     if cause is Cause.NO_REPOSITORY and step.kind is StackStep.SAVE and beside:
-        # The volume transfer creates the repository, so the dump is saved after it.
+        # In a transfer that skep 0.5.0 has stored, the volume transfer runs beside this, and creates the repository.
         return _with_step(stored, replace(retry, after=(*step.after, beside[0].number)))
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind is StackStep.SEAL and step.node:
         return _with_step(stored, replace(retry, node=""))  # a seal reads no volume, so any node can write it

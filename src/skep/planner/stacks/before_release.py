@@ -1,14 +1,16 @@
 """Decides whether a deploy backs its stack up first, and what a rollback says about the data.
 
 A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
+The backup before a release may have only the dumps: see `planner/sets/dumps_only.py`.
 """
 
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from skep.model.backup_policy import StackPolicy
+from skep.model.backup_policy import AUTO, StackPolicy
+from skep.model.backup_sets import restore_command
 from skep.model.durations import time_text
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.spec import WorkloadSpec
@@ -19,6 +21,8 @@ from skep.planner.backups.dependency_order import Graph, stopped_for
 from skep.planner.backups.members import Member
 
 WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
+
+AFTER_FAILURE = "the last release has not succeeded"
 
 FRESH_S = 900.0
 """A deploy that was paused or interrupted for longer after its backup takes another."""
@@ -45,10 +49,29 @@ def changed_images(
     return [plan.name for plan in plans if is_changed(plan)]
 
 
-def stopped_by_set(
+@dataclass(frozen=True, slots=True)
+class BackupScope:
+    """The content and the cost of a backup of a stack as it runs. Services go by their full names.
+
+    dumps: the services that give a dump.
+    stops: the services that its files would stop, even if all nodes can freeze.
+    """
+
+    dumps: tuple[str, ...]
+    stops: tuple[str, ...]
+    has_files: bool
+    freezes: bool
+
+    def is_forbidden_by(self, policy: StackPolicy) -> bool:
+        """Whether a release takes no backup at all, because the policy allows it no stop."""
+        takes_dumps = policy.before_release == AUTO and bool(self.dumps)
+        return bool(self.stops) and policy.before_release is not True and not takes_dumps
+
+
+def backup_scope(
     stack: str, members: Sequence[Member], specs: Sequence[WorkloadSpec], graph: Graph, stopped: Collection[str]
-) -> list[str]:
-    """The services that a set of these volumes would stop now. `specs` are the cluster's workloads as they run.
+) -> BackupScope:
+    """Work out what a backup of these volumes would do now. `specs` are the cluster's workloads as they run.
 
     `stopped` are those that a user has stopped. Such a database gives no dump, so its files need the stop.
     """
@@ -56,7 +79,29 @@ def stopped_by_set(
     needs_stop = {
         member.volume for member in members if member.while_ == "stopped" or f"{stack}_{member.dumped_by}" in idle
     }
-    return [name for name in stopped_for(needs_stop, specs, graph) if name not in idle]
+    stops = tuple(name for name in stopped_for(needs_stop, specs, graph) if name not in idle)
+    databases = (f"{stack}_{member.dumped_by}" for member in members if member.dumped_by)
+    dumps = tuple(name for name in databases if name not in idle)
+    freezes = any(member.while_ == "frozen" for member in members)
+    return BackupScope(dumps, stops, has_files=len(dumps) < len(members), freezes=freezes)
+
+
+def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str], *, follows_failure: bool) -> str:
+    """The plan's note on the backup before a release. `changed` are the services with new images."""
+    cause = f"for the image of {', '.join(changed)}"
+    whole = f"the stack is first backed up to {policy.to} as it runs now, {cause}"
+    if policy.before_release is True or not scope.has_files:
+        return whole
+    if policy.before_release != AUTO:
+        return f"{whole}. Its files are left out if their writers cannot be frozen" if scope.freezes else whole
+    condition = "if that stops nothing and should take under a minute"
+    if not scope.dumps:
+        return f"{whole}, {condition}"
+    dumps = f"the dump of {', '.join(scope.dumps)} is first saved to {policy.to}, {cause}"
+    if follows_failure or scope.stops:
+        why = AFTER_FAILURE if follows_failure else f"that would stop {', '.join(scope.stops)}"
+        return f"{dumps}. The files are not, because {why}"
+    return f"{dumps}. So are the files, {condition}"
 
 
 def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: bool) -> Deploy | None:
@@ -86,7 +131,9 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
     own = next((transfer for transfer in record.transfers if transfer.id.startswith(release_id(revision))), None)
     if own and own.state is not TransferState.SUCCEEDED:
         return own
-    last = record.last_good
+    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
+    newest = next((backup for backup in backups if backup.state is TransferState.SUCCEEDED), None)
+    last = own if own and own.dumps_only and own is newest else record.last_good
     if last is None or abs(now_s - last.ended_s) > FRESH_S:  # `abs`: a clock may have been ahead
         return None
     is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
@@ -95,7 +142,24 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
 
 def with_set_of(deploy: Deploy, earlier: Deploy) -> Deploy:
     """Carry a set on, so that it is still spared when retries have pushed its revision out of the history."""
-    return replace(deploy, set_id=earlier.set_id, set_s=earlier.set_s, set_repository=earlier.set_repository)
+    deploy = replace(deploy, set_id=earlier.set_id, set_s=earlier.set_s, set_repository=earlier.set_repository)
+    return replace(deploy, set_services=earlier.set_services)
+
+
+def with_backup(deploy: Deploy, backup: StackTransfer, failed: Deploy | None) -> Deploy:
+    """Note the backup from before a deploy. The way back stays the one from before the `failed` release, if any."""
+    if failed and failed.set_id:
+        return replace(with_set_of(deploy, failed), later_set_id=backup.set_id)
+    services = () if backup.is_complete else tuple(part.service for part in backup.parts if part.service)
+    deploy = replace(deploy, set_id=backup.set_id, set_s=backup.set_s, set_repository=backup.repository)
+    return replace(deploy, set_services=services)
+
+
+def kept_note(failed: Deploy) -> str:
+    """Say which backup from before a failed release is kept."""
+    if not failed.set_id:
+        return "That release took none either"
+    return f"{'The dump in backup' if failed.set_services else 'Set'} {failed.set_id} from before it is kept"
 
 
 def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision], target: int) -> str:
@@ -104,10 +168,15 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
     for revision in undone:
         if (deploy := revision.deploy) and deploy.set_id:
             source = "" if policy and policy.to == deploy.set_repository else f" --from {deploy.set_repository}"
+            services = deploy.set_services
+            backup = f"the dump of {', '.join(services)}" if services else "the set"
+            rest = ". The other volumes were not saved, and stay as they are" if services else ""
+            if any(later.deploy and later.deploy.later_set_id for later in undone):
+                rest += f". `skep stack backups {stack}` also lists newer dumps, from after a failed release"
             return (
-                f"the data has not gone back. To return to the set from before generation {revision.generation}, and "
+                f"the data has not gone back. To return to {backup} from before generation {revision.generation}, and "
                 f"lose all changes since {time_text(deploy.set_s)}, run "
-                f"`skep stack restore {stack} --at {deploy.set_id}{source}`"
+                f"`{restore_command(stack, services=services)} --at {deploy.set_id}{source}`{rest}"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
 

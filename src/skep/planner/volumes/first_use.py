@@ -34,7 +34,8 @@ def search_of(new: NewVolume, outcome: Listing | JobFailure) -> BackupSearch:
     # A restore takes replaced data only by its ID, so such a snapshot must not decide on the advised command.
     restorable = (found for found in usable if found.kind is not SnapshotKind.REPLACED)
     backups = [(found.time_s, found.part_of.stack if found.part_of else "") for found in restorable]
-    backups += ((backup.time_s, backup.stack) for backup in outcome.sets if backup.cluster == new.cluster)
+    of_stacks = (*outcome.sets, *outcome.dumps)
+    backups += ((backup.time_s, backup.stack) for backup in of_stacks if backup.cluster == new.cluster)
     time_s, stack = max(backups, default=(max((found.time_s for found in usable), default=0.0), ""))
     return BackupSearch(new.origin, new.repository, time_s, stack=stack)
 

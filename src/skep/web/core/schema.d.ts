@@ -1148,6 +1148,7 @@ export interface StackBackupsView {
   errors: Array<string>;
   notes: Array<string>;
   policy: string;
+  dumps: Array<SetView>;
 }
 
 export interface StackCancelBody {
@@ -1264,6 +1265,7 @@ export interface StackRestoreBody {
   noSave?: boolean;
   sourceStack?: string | null;
   anyVersion?: boolean;
+  services?: Array<string>;
 }
 
 export interface StackServiceView {
@@ -1330,6 +1332,10 @@ export interface StackTransfer {
   sourceStack: string;
   lock: string;
   givesWay: boolean;
+  dumpsOnly: boolean;
+  selected: Array<string>;
+  freezeFault: string;
+  frozenSeconds: number;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";

@@ -65,7 +65,7 @@ const TRANSFERS = {
     { title: "Kind", cell: (one) => one.kind },
     { title: "Result", class: "state", cell: (one) => runBadge({ state: one.state, count: 1 }) },
     { title: "Took", class: "num labelled", cell: took },
-    { title: "Outage", class: "num labelled", cell: (one) => one.outageSeconds > 0 && duration(one.outageSeconds) },
+    { title: "Outage", class: "num labelled", cell: outage },
     { title: "Started by", class: "dim", cell: (one) => (one.dueSeconds ? "the schedule" : one.who) },
     { title: "Detail", class: "notes", cell: (one) => detailsOf(one).map((text) => h("p", null, message(text))) },
   ],
@@ -74,6 +74,12 @@ const TRANSFERS = {
   isHealthy: () => true,
   empty: "There has been no backup, restore or move of this volume alone.",
 };
+
+/** How long the services were stopped, or else frozen. @param {Transfer} transfer */
+function outage({ outageSeconds, frozenSeconds }) {
+  if (outageSeconds > 0) return duration(outageSeconds);
+  return frozenSeconds > 0 && `frozen ${duration(frozenSeconds)}`;
+}
 
 /** The volume and its history. Only an admin's page has the repository read, because that starts a job. */
 class Sources {

@@ -1,0 +1,74 @@
+"""Decides when a backup does without the stack's files, and saves only its dumps.
+
+A release does not wait long for files, and a frequent schedule does not stop services for them each time. Such a backup
+gets no seal, so it never counts as a set. If the stack has no dump, the backup is skipped.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from skep.model.durations import duration_text
+from skep.model.errors import RefusedError
+from skep.model.sets import StackTransfer, StoredStackTransfer
+from skep.model.transfers import StoredTransfer, TransferKind, TransferState
+from skep.planner.backups.stack_volumes import READ_BYTES_PER_S
+from skep.planner.explain.object_problems import listing
+
+QUICK_S = 60.0
+"""With `before_release: auto`, a release takes the files only if they should take less than this."""
+
+PATIENCE_S = 3 * QUICK_S
+"""A release whose dumps are saved gives the files up after this time, since the estimate was wrong."""
+
+UPLOAD_BYTES_PER_S = 10e6
+"""The assumed speed for data that the repository lacks: a link of 100 Mbit/s."""
+
+COMPARED = 3
+"""The number of recent backups whose fastest predicts the next. A single one may have waited, or uploaded much."""
+
+
+class NothingToSaveError(RefusedError):
+    """A backup must do without its files, and has no dump. The caller records it as skipped."""
+
+
+def why_stopping(stops: Sequence[str]) -> str:
+    """The reason to leave out files whose backup would stop these services, or "" if there are none."""
+    return f"a backup of the files would stop {listing(list(stops))}" if stops else ""
+
+
+def why_slow(estimate_s: float) -> str:
+    """The reason to leave out files whose backup should take this long, or "" if that is quick."""
+    if estimate_s < QUICK_S:
+        return ""
+    return f"a backup of the files would take about {duration_text(round(estimate_s))}"
+
+
+def recent_duration_s(earlier: Iterable[StoredTransfer], volumes: Iterable[str]) -> float:
+    """The time of the fastest recent backup of these volumes, or 0. Unlike sizes, it reflects many small files."""
+    wanted = (TransferKind.BACKUP, TransferState.SUCCEEDED, set(volumes))
+    transfers = (stored.transfer for stored in earlier)
+    backups = (transfer for transfer in transfers if (transfer.kind, transfer.state, {*transfer.volumes}) == wanted)
+    recent = sorted(backups, key=lambda backup: backup.created_s)[-COMPARED:]
+    return min((backup.ended_s - backup.created_s for backup in recent), default=0.0)
+
+
+def copy_duration_s(sizes: Mapping[str, int], last_good: StackTransfer | None, repository: str) -> float:
+    """The time to read volumes of these sizes once, and to upload what they have gained since the last set."""
+    last_parts = last_good.parts if last_good and last_good.repository == repository else ()
+    last_sizes = {part.volume: part.size_bytes or 0 for part in last_parts if not part.service}
+    new_bytes = sum(max(0, size - last_sizes.get(volume, 0)) for volume, size in sizes.items())
+    return sum(sizes.values()) / READ_BYTES_PER_S + new_bytes / UPLOAD_BYTES_PER_S
+
+
+def why_given_up(stored: StoredStackTransfer, volume_transfer: StoredTransfer, now_s: float) -> str:
+    """Why a backup ends without the files that it has begun to save, and without a failure, or ""."""
+    files = volume_transfer.transfer
+    has_failed = volume_transfer.outcome is TransferState.FAILED
+    if has_failed and files.freeze_fault and stored.volumes and not stored.volumes.may_stop:
+        return f"the files need a stop, which this backup may not make: {files.freeze_fault}"
+    if not (stored.request and stored.request.must_be_quick and stored.saved_dumps):
+        return ""
+    if has_failed:
+        return f"the backup of the files failed: {files.error}"
+    if files.is_active and now_s - files.created_s >= PATIENCE_S:
+        return f"the backup of the files took more than {duration_text(PATIENCE_S)}"
+    return ""

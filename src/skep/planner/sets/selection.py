@@ -1,0 +1,76 @@
+"""Limits a restore to the volumes of the *selected* services, for `skep stack restore STACK SERVICE`.
+
+Such a restore needs no complete set. It also reads the dumps of a backup that got no seal, and a set that has lost the
+snapshot of another volume.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from skep.model.backup_sets import BackupSet
+from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.restic import Listing
+from skep.model.sets import StackTransferRequest
+from skep.planner.backups.members import CoveredStack
+from skep.planner.backups.records import mounted
+from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.explain.object_problems import listing
+
+
+def short_names(stack: CoveredStack, names: Sequence[str]) -> tuple[str, ...]:
+    """The services that a user means, by short or full names. Raises NotFoundError or RefusedError."""
+    services = [name if name in stack.services else name.removeprefix(f"{stack.name}_") for name in names]
+    for service in services:
+        if service not in stack.services:
+            advice = did_you_mean(service, stack.services) or f": see `skep stack services {stack.name}`"
+            raise NotFoundError(f"stack {stack.name} has no service {service}{advice}")
+        if not _volumes_of(stack, [service]):
+            raise RefusedError(f"service {service} writes no volume that the backups of stack {stack.name} hold")
+    return tuple(dict.fromkeys(services))
+
+
+def _volumes_of(stack: CoveredStack, services: Sequence[str]) -> set[str]:
+    """The members that these services write. A volume that they only read has the data of another service."""
+    written = {volume for service in services for volume in mounted(stack.services[service], written=True)}
+    return written.intersection(member.volume for member in stack.members)
+
+
+def candidates(found: Listing, request: StackTransferRequest, stack: CoveredStack) -> Listing:
+    """The listing whose sets are all backups from which the selected services may be restored."""
+    volumes = _volumes_of(stack, request.selected)
+
+    def has_dump_of(backup: BackupSet, service: str) -> bool:
+        own = _volumes_of(stack, [service])
+        return service in backup.dumped_services or any(part.volume in own for part in backup.parts)
+
+    def is_offered(dumps: BackupSet) -> bool:
+        return bool(request.set_id) or all(has_dump_of(dumps, service) for service in request.selected)
+
+    def as_candidate(backup: BackupSet) -> BackupSet:
+        # The volumes of another stack have other names, so each of its losses counts.
+        missing = tuple(volume for volume in backup.missing if volume in volumes or request.source_stack)
+        return replace(backup, missing=missing, selected=request.selected)
+
+    backups = sorted((*found.sets, *filter(is_offered, found.dumps)), key=lambda backup: backup.time_s)
+    return replace(found, sets=tuple(map(as_candidate, backups)))
+
+
+def narrowed(stack: CoveredStack, backup: BackupSet, services: Sequence[str]) -> tuple[CoveredStack, BackupSet]:
+    """The stack and the backup with only the services' volumes. Raises RefusedError if it has none for a service."""
+    saved = {part.volume for part in backup.parts}
+    if lacking := [service for service in services if saved.isdisjoint(_volumes_of(stack, [service]))]:
+        raise RefusedError(
+            f"backup {backup.id[:ID_SHOWN]} has no volume of {listing(lacking)}. Choose another in "
+            f"`skep stack backups {backup.stack}`, and add --at"
+        )
+    volumes = _volumes_of(stack, services)
+    members = tuple(member for member in stack.members if member.volume in volumes)
+    parts = tuple(part for part in backup.parts if part.volume in volumes)
+    return replace(stack, members=members), replace(backup, parts=parts)
+
+
+def untouched_notes(stack: CoveredStack, services: Sequence[str]) -> Iterator[str]:
+    """Name the volumes of the other services."""
+    restored = _volumes_of(stack, services)
+    for volume in (member.volume for member in stack.members if member.volume not in restored):
+        yield f"volume {volume} keeps its current data, which may be newer than the restored data"

@@ -1,0 +1,64 @@
+"""The one stop of a day, and the retention and problems of backups that have only dumps."""
+
+from dataclasses import replace
+from itertools import islice, pairwise
+from typing import Any
+
+import pytest
+
+from skep.model.sets import StackTransferRecord
+from skep.model.timetable import timetable
+from skep.planner.backups.freezes import may_stop
+from skep.planner.sets.due_times import schedules_of
+from skep.planner.sets.problems import stack_problems
+from skep.planner.sets.retention import Retention, snapshots_to_forget
+from tests.planner.sets.test_problems import DAY, POLICY, SHOP, record_of
+from tests.planner.sets.test_retention import BROKEN, LAST, NOW_S, listing, transfer
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "America/Santiago", "America/Nuuk"])
+@pytest.mark.parametrize("schedule", ["30 0 * * *", "30 2 * * *", "47 3 * * *", "30 23 * * *"])
+def test_a_nightly_backup_may_stop_on_each_day_of_a_year(zone: str, schedule: str) -> None:
+    for last_s, due_s in pairwise(islice(timetable(schedule, zone).after(NOW_S), 366)):
+        assert may_stop(due_s, last_s)
+
+
+@pytest.mark.parametrize(
+    ("ages", "gone"),
+    [({2: {}}, []), ({0: {}}, ["part-a"]), ({0: BROKEN}, []), ({-9: {}}, []), ({0: {"origin": "namesake"}}, [])],
+)
+def test_a_dump_stays_until_a_newer_set_is_whole(ages: Any, gone: list[str]) -> None:
+    found = listing({1: {"dumps_only": True, "seals": ()}, **ages})
+    found = replace(found, dumps=found.sets[:1], sets=found.sets[1:])
+    rules = Retention("prod", "shop", LAST, (), [transfer("a", state="failed")])
+    assert snapshots_to_forget(found, rules, NOW_S) == gone
+
+
+def reasons(record: StackTransferRecord, newest: str, day: float, **fields: Any) -> list[str]:
+    """The problems of an hourly policy after one more backup, which could not freeze."""
+    covered = replace(SHOP, policy=replace(POLICY, schedule="@hourly", drill=""))
+    unfrozen = replace(record_of(f"backup {newest}").transfers[0], dumps_only=True, freeze_fault="no room", **fields)
+    record = replace(record, transfers=(unfrozen, *record.transfers))
+    return [problem.reason for problem in stack_problems(record, covered, schedules_of(covered, record), day * DAY)]
+
+
+@pytest.mark.parametrize(
+    ("newest", "day", "expected"),
+    [
+        ("succeeded 1.5", 1.51, []),
+        ("skipped 1.5", 1.51, []),
+        ("succeeded 2", 2.05, []),
+        ("succeeded 1.5", 1.6, ["BackupOverdue"]),
+        ("succeeded 2.125", 2.13, ["BackupOverdue"]),
+    ],
+)
+def test_dumps_serve_a_schedule_for_a_day(newest: str, day: float, expected: list[str]) -> None:
+    assert reasons(record_of("backup succeeded 1"), newest, day) == expected
+
+
+def test_dumps_do_not_hide_a_failure_of_the_files() -> None:
+    at_dump = record_of("backup succeeded 1, backup failed 1.25")
+    at_files = replace(at_dump, transfers=(replace(at_dump.transfers[0], dumps_only=True), at_dump.transfers[1]))
+    assert reasons(at_dump, "succeeded 1.5", 1.51) == []
+    assert reasons(at_dump, "succeeded 1.5", 1.51, due_s=0.0, release=2) == ["BackupFailed"]
+    assert reasons(at_files, "succeeded 1.5", 1.51) == ["BackupFailed"]
