@@ -3,7 +3,7 @@
 from skep.docker.node_image import Entry, example_entries
 from tests.engines import debian
 from tests.engines.host import HostEngine
-from tests.engines.postgres import with_dash
+from tests.engines.postgres import debian_entries, with_dash
 
 DATA = "/var/lib/mysql"
 HEALTH_LOGIN = f"{DATA}/.my-healthcheck.cnf"
@@ -53,19 +53,10 @@ _PROGRAMS = ("mariadb", "mariadb-admin", "mariadb-dump", "mariadb-install-db", "
 def build_like_official(engine: HostEngine, image: str) -> str:
     """As Docker's `mariadb`, it has a VOLUME, starts as root, and runs init scripts on a temporary server."""
     root = debian.files("mariadb-server-core", "mariadb-client")
-    patterns = (
-        "sbin/mariadbd",
-        *(f"bin/{name}" for name in _PROGRAMS),
-        "lib*/ld-*",
-        "lib/*/*.so.*",
-        "share/mariadb/**/*",
-    )
-    files = [path for pattern in patterns for path in (root / "usr").glob(pattern) if not path.is_dir()]
+    patterns = ("sbin/mariadbd", *(f"bin/{name}" for name in _PROGRAMS), "share/mariadb/**/*")
     entries = [
         *(entry for entry in example_entries() if entry.path != "etc/passwd"),
-        *(Entry(str(path.relative_to(root)), path) for path in files if not path.is_symlink()),
-        *(Entry(str(path.relative_to(root)), link=str(path.readlink())) for path in files if path.is_symlink()),
-        *(Entry(name, link=f"usr/{name}") for name in ("lib", "lib64")),
+        *debian_entries(root, patterns),
         Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\nmysql:x:999:999::/tmp:/bin/sh\n"),
         Entry("etc/my.cnf", text=_SETTINGS, mode=0o644),
         Entry("run/mysqld", mode=0o1777),

@@ -1,11 +1,11 @@
-"""Images with this host's PostgreSQL or conda-forge's, for engines that reach no registry."""
+"""Images with this host's PostgreSQL, Debian 13's or conda-forge's, for engines that reach no registry."""
 
 import os
 from collections.abc import Iterable
 from pathlib import Path
 
 from skep.docker.node_image import Entry, example_entries, libraries
-from tests.engines import conda
+from tests.engines import conda, debian
 from tests.engines.host import EngineMissingError, HostEngine
 
 IMAGE = "skep/postgres-rows:1"
@@ -85,10 +85,42 @@ def build_like_official(engine: HostEngine, image: str, major: int = 0) -> str:
     `major` is 17 or 18 for that version from conda-forge, and 0 for this host's. 17 has pgvector and PostGIS, and its
     `sh` is dash, as on Debian. The others have that of busybox, as on Alpine.
     """
+    return _import_like_official(engine, image, major, _conda_entries(major) if major else _server_entries())
+
+
+def build_with_timescale(engine: HostEngine, image: str) -> str:
+    """Debian 13's PostgreSQL 17 with TimescaleDB, which it preloads as the vendor's image does.
+
+    Debian has the Apache edition, which lacks compression, continuous aggregates and policies.
+    """
+    root = debian.files("postgresql-17-timescaledb", "postgresql-client-17")
+    patterns = ("lib/postgresql/17/*/*", "lib/locale/**/*", "share/postgresql/17/**/*", "share/zoneinfo/**/GMT")
+    settings = "usr/share/postgresql/17/postgresql.conf.sample"
+    entries = [
+        *(entry for entry in example_entries() if entry.path != _USERS.path),
+        *(entry for entry in debian_entries(root, patterns) if entry.path != settings and "LLVM" not in entry.path),
+        Entry(settings, text="shared_preload_libraries = timescaledb\ntimescaledb.telemetry_level = off\njit = off\n"),
+        Entry("usr/bin/setpriv", Path("/usr/bin/setpriv")),
+        _USERS,
+    ]
+    return _import_like_official(engine, image, 17, with_dash(entries))
+
+
+def debian_entries(root: Path, patterns: Iterable[str]) -> list[Entry]:
+    """The libraries of a folder from `debian.files`, and the files below its `usr` that match these patterns."""
+    found = (path for pattern in (*patterns, "lib*/ld-*", "lib/*/*.so.*") for path in (root / "usr").glob(pattern))
+    files = [path for path in found if not path.is_dir()]
+    return [
+        *(Entry(str(path.relative_to(root)), path) for path in files if not path.is_symlink()),
+        *(Entry(str(path.relative_to(root)), link=str(path.readlink())) for path in files if path.is_symlink()),
+        *(Entry(name, link=f"usr/{name}") for name in ("lib", "lib64")),
+    ]
+
+
+def _import_like_official(engine: HostEngine, image: str, major: int, server: Iterable[Entry]) -> str:
     volume = data_mount(major)
     version = major or host_major()
     data = f"{volume}/{major}/docker" if major >= 18 else volume
-    server = _conda_entries(major) if major else _server_entries()
     entries = [
         *(entry for entry in server if entry.path != volume[1:]),  # an engine imports no path twice
         Entry(volume[1:], mode=0o1777),

@@ -1,8 +1,10 @@
 """The scripts of `x-skep.database` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
 
+import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -23,6 +25,17 @@ from tests.engines.host import HostEngine
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 PG17, PG18, MARIADB = "recipes/postgres:17", "recipes/postgres:18", "recipes/mariadb:11"
+TIMESCALE = "recipes/timescaledb:2-pg17"
+BUILDERS: dict[str, Callable[[HostEngine, str], str]] = {
+    PG17: partial(postgres.build_like_official, major=17),
+    PG18: partial(postgres.build_like_official, major=18),
+    TIMESCALE: postgres.build_with_timescale,
+    MARIADB: mariadb.build_like_official,
+}
+SCHEMAS = OLD_RECIPES.with_name("schemas")
+OLD_HYPERTABLE = OLD_RECIPES.with_name("dumps-0.5.0") / "hypertable.sql"
+OLD_VIEWS = OLD_HYPERTABLE.with_name("views.sql")
+"""Dumps by the recipes of 0.5.0. Never regenerate them."""
 
 
 class FailedError(Exception):
@@ -103,6 +116,8 @@ class Lab:
 
         A variable that ends in `_FILE` gets a file with the value.
         """
+        if not self.engine.docker("images", "--quiet", image):
+            BUILDERS[image](self.engine, image)
         files = self.folder / f"server{len(self.started)}"
         files.mkdir()
         (files / "init.sql").write_text(init)
@@ -116,22 +131,23 @@ class Lab:
         server.wait()
         return server
 
+    def statements(self) -> list[str]:
+        """The sorted lines of the dump, without comments and the values that each server or dump makes up."""
+        varying = re.compile(r"--|\\(un)?restrict |.*(`healthcheck`|ROLE postgres WITH)")
+        return sorted(line for line in (self.folder / "dump").read_text().splitlines() if not varying.match(line))
+
+    def put_dump(self, data: bytes) -> None:
+        (self.folder / "dump").write_bytes(data)
+        (self.folder / "size").write_text(str(len(data)))
+
     def cut_dump(self) -> None:
         """Drop the second half of the dump's lines, so that only a recipe can notice."""
         lines = (self.folder / "dump").read_bytes().splitlines(keepends=True)
-        size = (self.folder / "dump").write_bytes(b"".join(lines[: len(lines) // 2]))
-        (self.folder / "size").write_text(str(size))
-
-
-@pytest.fixture(scope="module")
-def images(host_engine: HostEngine) -> None:
-    postgres.build_like_official(host_engine, PG17, 17)
-    postgres.build_like_official(host_engine, PG18, 18)
-    mariadb.build_like_official(host_engine, MARIADB)
+        self.put_dump(b"".join(lines[: len(lines) // 2]))
 
 
 @pytest.fixture
-def lab(host_engine: HostEngine, images: None, tmp_path: Path) -> Iterator[Lab]:
+def lab(host_engine: HostEngine, tmp_path: Path) -> Iterator[Lab]:
     lab = Lab(host_engine, tmp_path)
     yield lab
     host_engine.docker("rm", "--force", "--volumes", *lab.started)
@@ -207,6 +223,76 @@ def test_pgvector_and_postgis_return_with_their_template(lab: Lab) -> None:
     copy = lab.start(PG17, init, POSTGRES_PASSWORD="secret")
     assert copy.load() == Done((), Contents(1, 1, 1, ("postgres",)))
     assert copy.sql("select taste <-> '[1,5]', round(st_x(st_transform(spot, 32632))) from places") == "3|500000"
+
+
+def test_each_kind_of_object_of_postgresql_returns(lab: Lab) -> None:
+    live = lab.start(PG18, POSTGRES_PASSWORD="secret")
+    live.sql((SCHEMAS / "postgres.sql").read_text())
+    assert live.dump() == Done()
+    saved = lab.statements()
+    copy = lab.start(PG18, "", "--wal_level=logical", POSTGRES_PASSWORD="secret")
+    assert copy.load() == Done((), Contents(1, 6, 5, ("postgres",)))
+    assert copy.sql("select * from shop.m0") == "6"
+    copy.dump()
+    assert lab.statements() == saved
+
+
+TIMESCALE_INIT = "create extension timescaledb;\n\\connect template1\ncreate extension timescaledb;"
+"""As in the vendor's image."""
+READINGS = """
+create table sensors (id int primary key);
+create table readings (at timestamptz, sensor int references sensors, primary key (at, sensor));
+select create_hypertable('readings', 'at');
+insert into sensors values (1);
+insert into readings values ('2020-01-01', 1), ('2021-01-01', 1);
+"""
+
+
+def assert_hypertable_works(server: Server) -> None:
+    server.sql("insert into readings values ('2022-01-01', 1)")
+    assert server.sql("select count(*) from readings") == "3"
+    assert server.sql("select count(*) from show_chunks('readings')") == "3"
+    with pytest.raises(FailedError, match="violates foreign key"):
+        server.sql("insert into readings values ('2020-01-01', 2)")
+
+
+@pytest.mark.parametrize("is_foreign", [False, True])
+def test_a_hypertable_returns_with_its_foreign_key(lab: Lab, is_foreign: bool) -> None:
+    variables = {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD_FILE": "secret", "PGUSER": "postgres"}
+    live = lab.start(TIMESCALE, TIMESCALE_INIT, **variables)
+    live.sql(READINGS)
+    if is_foreign:
+        live.run(AppRole.DUMP, old_dump("PostgreSQL"))
+    else:
+        assert live.dump() == Done()
+    copy = lab.start(TIMESCALE, TIMESCALE_INIT, **variables)
+    assert copy.load(is_foreign=is_foreign) == Done((), Contents(1, 4, 3, ("shop",)))
+    assert_hypertable_works(copy)
+
+
+def test_a_stored_hypertable_loads_without_background_jobs(lab: Lab) -> None:
+    probe = b"""
+        SELECT _timescaledb_functions.restart_background_workers();
+        SELECT pg_sleep(2);
+        CREATE TABLE public.seen AS SELECT count(*) FROM pg_stat_activity
+            WHERE datname = 'shop' AND backend_type LIKE 'TimescaleDB%';
+    """
+    end = b"\n-- skep: end of dump"
+    lab.put_dump(OLD_HYPERTABLE.read_bytes().replace(end, probe + end))
+    copy = lab.start(TIMESCALE, TIMESCALE_INIT, POSTGRES_DB="shop", POSTGRES_PASSWORD="secret")
+    assert copy.load().warnings == ()
+    assert copy.sql("select * from seen") == "0"
+    copy.restart()
+    assert_hypertable_works(copy)
+    schedulers = "select count(*) from pg_stat_activity where datname = 'shop' and backend_type like '%Scheduler'"
+    eventually(lambda: copy.sql(schedulers), "1")
+
+
+def test_another_version_of_timescaledb_is_a_warning(lab: Lab) -> None:
+    server = lab.start(TIMESCALE, TIMESCALE_INIT, POSTGRES_DB="shop", POSTGRES_PASSWORD="secret")
+    server.sql("update _timescaledb_catalog.metadata set value = '2.18.0' where key = 'timescaledb_version'")
+    for done in (server.dump(), server.load()):
+        assert [warning.rpartition(": ")[2] for warning in done.warnings] == ["shop has 2.18.0"]
 
 
 def test_postgresql_says_what_it_cannot_save(lab: Lab) -> None:
@@ -311,6 +397,29 @@ def test_mariadb_returns_whole_and_keeps_its_own_logins_after_a_restart(lab: Lab
         copy.sh("mariadb '-pfirst $ecret' -e 'select 1'")
 
 
+MARIA_APP = {"MARIADB_DATABASE": "shop", "MARIADB_USER": "app", "MARIADB_PASSWORD": "of-app"}
+
+
+def test_a_stored_dump_with_a_view_on_a_view_loads(lab: Lab) -> None:
+    lab.put_dump(OLD_VIEWS.read_bytes())
+    copy = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="second", **MARIA_APP)
+    assert copy.load() == Done((), Contents(1, 1, 1, ("shop",)))
+    assert copy.sh("mariadb -u app -pof-app -Ne 'select id from shop.v2'") == "7"
+
+
+def test_each_kind_of_object_of_mariadb_returns(lab: Lab) -> None:
+    live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret", **MARIA_APP)
+    schema = (SCHEMAS / "mariadb.sql").read_text()
+    live.sql(schema)
+    assert live.dump() == Done()
+    saved = lab.statements()
+    copy = lab.start(MARIADB, schema, MARIADB_ROOT_PASSWORD="secret", **MARIA_APP)
+    assert copy.load() == Done((), Contents(2, 6, 6, ("annex", "shop")))
+    assert copy.sql("select shop.total(id) from shop.staff2") == "6"
+    copy.dump()
+    assert lab.statements() == saved
+
+
 def test_mariadb_says_what_it_cannot_save(lab: Lab) -> None:
     live = lab.start(MARIADB, "", "--port=3307", SKEP_PORT="3307", MARIADB_ROOT_PASSWORD="secret")
     copy = lab.start(MARIADB, "", "--sql-mode=ANSI", MARIADB_ROOT_PASSWORD="secret")
@@ -326,6 +435,9 @@ def test_mariadb_says_what_it_cannot_save(lab: Lab) -> None:
     assert [warning.rpartition(": ")[2] for warning in live.dump().warnings] == ["shop.logs", "shop.prices"]
     [warning] = copy.load().warnings
     assert "shop.gone" in warning
+    load = recipes.command_of(AppRole.LOAD, ServiceOptions(), RECIPES["mariadb"])
+    with pytest.raises(FailedError, match="could not be read to its end"):
+        copy.run(AppRole.LOAD, f"sed() {{ return 137; }}\n{load}")
     lab.cut_dump()
     with pytest.raises(FailedError, match="the dump is truncated"):
         copy.load()
@@ -348,25 +460,41 @@ def test_the_old_recipes_sql_loads_and_the_schema_mysql_is_refused(lab: Lab) -> 
 # --- Without skep
 
 
-@pytest.mark.parametrize(
-    ("image", "password", "by_hand"),
-    [
-        (PG18, "POSTGRES_PASSWORD", "psql -U postgres -f /dump"),
-        (
-            MARIADB,
-            "MARIADB_ROOT_PASSWORD",
-            "sed '1,/^-- skep: end of accounts/d' /dump | mariadb -psecret && "
-            "sed '/^-- skep: end of accounts/q' /dump | mariadb -psecret --force",
-        ),
-    ],
-    ids=["postgres", "mariadb"],
-)
-def test_a_dump_loads_by_hand_as_the_format_says(lab: Lab, image: str, password: str, by_hand: str) -> None:
-    live = lab.start(image, "", **{password: "secret"})
-    live.sql("create schema shop; create table shop.orders as select 7 as id; create user reports;")
-    live.sql("grant select on shop.orders to reports;")
+def load_by_hand(server: Server) -> None:
+    """Run the command that a failed load names. The password is given as if at its prompt."""
+    command = recipes.BY_HAND[RECIPES[server.database]].replace(" -p", " -psecret")
+    server.lab.engine.docker("cp", str(server.lab.folder / "dump"), f"{server.id}:/DUMP")
+    server.lab.engine.docker("exec", server.id, "sh", "-c", command)
+
+
+def test_postgresql_loads_by_hand_past_a_missing_extension(lab: Lab) -> None:
+    lab.put_dump(OLD_HYPERTABLE.read_bytes().replace(b"CREATE TABLE", b"CREATE EXTENSION vector; CREATE TABLE", 1))
+    variables = {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD": "secret"}
+    failed = lab.start(TIMESCALE, TIMESCALE_INIT, **variables)
+    with pytest.raises(FailedError, match='extension "vector" is not available'):
+        failed.load()
+    assert failed.sql("show timescaledb.restoring") == "off"
+    server = lab.start(TIMESCALE, TIMESCALE_INIT, **variables)
+    load_by_hand(server)
+    assert_hypertable_works(server)
+
+
+def test_mariadb_loads_by_hand_past_a_missing_plugin(lab: Lab) -> None:
+    live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="first", **MARIA_APP)
+    live.sql("""
+        use shop;
+        create sequence numbers start with 7;
+        create table orders (id int default nextval(numbers));
+        insert into orders values ();
+        create definer = app view v1 as select * from orders;
+        create definer = app view v2 as select * from v1;
+        create user reports;
+        grant select on v2 to reports;
+    """)
     live.dump()
-    copy = lab.start(image, "", **{password: "secret"})
-    lab.engine.docker("cp", str(lab.folder / "dump"), f"{copy.id}:/dump")
-    lab.engine.docker("exec", copy.id, "sh", "-c", by_hand)
-    assert copy.sql("revoke select on shop.orders from reports; select id from shop.orders;") == "7"
+    lab.put_dump(b"CREATE USER odd IDENTIFIED VIA missing;\n" + (lab.folder / "dump").read_bytes())
+    with pytest.raises(FailedError, match="Plugin 'missing' is not loaded"):
+        lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret").load()
+    server = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
+    load_by_hand(server)
+    assert server.sh("mariadb -u reports --password= -Ne 'select id from shop.v2'") == "7"

@@ -6,14 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.app_jobs import AppRole
+from skep.model.app_jobs import AppOrder, AppRole
 from skep.model.databases import RECIPES, Contents, Database, contents_text, port_of
 from skep.model.logs import LogLine
 from skep.model.restic import Done
+from skep.model.runs import RunState, Verdict
 from skep.model.sets import StackPartView, StackTransfer, StackTransferKind, StoredStackTransfer
 from skep.model.stack import ServiceOptions
+from skep.planner.sets.app_outcomes import failure
 from skep.planner.sets.plans import dump_bytes
-from skep.planner.sets.recipes import command_of, read_report
+from skep.planner.sets.recipes import BY_HAND, command_of, read_report
 
 SHELLS = ["dash", "busybox sh", "bash --posix"]
 
@@ -73,3 +75,14 @@ def test_only_a_dump_of_the_same_recipe_tells_the_size(last_recipe: str, expecte
 
     stored = StoredStackTransfer(backup("postgres/1"), volume_bytes=(("data", 500),))
     assert dump_bytes(stored, backup(last_recipe)) == {"data": expected}
+
+
+@pytest.mark.parametrize("recipe", RECIPES.values())
+def test_only_a_failed_load_names_the_way_by_hand(recipe: str) -> None:
+    def message(role: AppRole) -> str:
+        order = AppOrder("job", "swarm", "node", role, "owner", "shop", "db", recipe=recipe)
+        end = Verdict(RunState.FAILED, message="exited with code 1", exit_code=1)
+        return failure(order, "node", end, ["ERROR"]).message
+
+    assert f"`{BY_HAND[recipe]}`" in message(AppRole.LOAD)
+    assert "by hand" not in message(AppRole.DUMP)

@@ -10,6 +10,7 @@ from skep.model.restic import Cause, JobFailure, JobState
 from skep.model.runs import JobPart, RunFailure, Verdict
 from skep.model.swarm_errors import is_missing_volume, is_out_of_space
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
+from skep.planner.sets.recipes import BY_HAND
 
 START_S = 900.0
 """The longest wait for a start, with the pull of the image and a copy's first health check that passes."""
@@ -57,10 +58,20 @@ def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()
     if (order.role, code) == (AppRole.LOAD, CUT_CODE):
         return JobFailure(Cause.OTHER, f"{name} did not run, because the dump is truncated or missing")
     if code is not None:
-        return JobFailure(Cause.OTHER, f"{name} {end.message or 'exited with code 0'}{said}")
+        return JobFailure(Cause.OTHER, f"{name} {end.message or 'exited with code 0'}{said}{_way_by_hand(order)}")
     if is_missing_volume(end.message):
         return JobFailure(Cause.NO_VOLUME, f"{name} failed, because its volume has vanished from node {node}")
     return JobFailure(_CAUSES[end.failure or RunFailure.INTERRUPTED], f"{name} failed: {end.message}")
+
+
+def _way_by_hand(order: AppOrder) -> str:
+    """The sentences that follow the errors of a failed load. Empty for any other job."""
+    if order.role is not AppRole.LOAD:
+        return ""
+    way = ". To load the dump by hand, get its file as in docs/reference/backup-format.md"
+    if command := BY_HAND.get(order.recipe):
+        return f"{way}. In the container of a new server, `{command}` then shows each error, and loads the rest"
+    return way
 
 
 def stall(order: AppOrder, state: JobState, silent_s: float) -> JobFailure | None:

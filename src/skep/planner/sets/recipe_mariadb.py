@@ -33,8 +33,15 @@ _OWN = "user in ('root', 'healthcheck', 'mariadb.sys')"
 _PUBLIC = "user = 'PUBLIC' and host = ''"
 """The role that all accounts have. `--system=users` leaves its grants out."""
 
+_WITHOUT_LOCKS = "sed '/^LOCK TABLES .* WRITE;$/d'"
+"""A locked table takes no rows if a column's default uses a sequence. No row matches: its line breaks are escaped."""
+
+_NAME = '((`[^`]*`)+|("[^"]*")+)'
+_DEFINER = rf"^(/[*]!50013|/[*]!50001 CREATE ALGORITHM=[A-Z]+|CREATE) DEFINER={_NAME}(@{_NAME})?"
+"""Matches the start of a view or routine, up to the end of the user or role that defines it."""
+
 FUNCTIONS = rf"""
-sql() {{ mariadb -N --raw --init-command="set sql_mode = '', max_statement_time = 0" "$@"; }}
+sql() {{ mariadb -N --raw --init-command="set sql_mode = '', max_statement_time = 0, foreign_key_checks = 0" "$@"; }}
 quoted() {{ printf %s "concat('\`', replace($1, '\`', '\`\`'), '\`')"; }}
 run_each() {{ statements=$(sql -e "$1") && printf '%s\n' "$statements" | sql; }}
 list_contents() {{
@@ -43,14 +50,44 @@ list_contents() {{
             $(quoted table_name), ';') from {_TABLES}"
 }}
 errors_in() {{ printf '%s\n' "$1" | grep -a '^ERROR'; }}
+create_sequences() {{
+    wanted='^(CREATE DATABASE /[*]!32312 |USE `.*`;$|CREATE SEQUENCE `.* increment by .* ENGINE=)'
+    LC_ALL=C grep -aE "$wanted" /dev/stdin | sql --force >/dev/null 2>&1
+}}
+create_definers() {{
+    LC_ALL=C grep -aoE '{_DEFINER}' /dev/stdin | sort -u | while IFS= read -r line; do
+        name=${{line#*DEFINER=}}
+        case $name in *'`@`'*|*'"@"'*) kind=user lock='account lock';; *) kind=role lock=;; esac
+        sql -e "set sql_mode = ansi_quotes; create $kind $name $lock; grant all on *.* to $name" 2>/dev/null &&
+            printf '%s\n' "drop $kind $name;"
+    done
+}}
+send_rest() {{
+    lenient='set innodb_strict_mode = 0, check_constraint_checks = 0'
+    ended=$({{ LC_ALL=C {_WITHOUT_LOCKS} && printf '\n%s\n' "select 'data loaded';"; }} |
+        mariadb --comments --max-allowed-packet=1G --init-command="$lenient") || return
+    case $ended in *'data loaded') ;; *) die the dump could not be read to its end;; esac
+}}
 load_rest() {{
+    create_sequences
+    drop_definers=$(create_definers)
     sql -e 'set global max_allowed_packet = 1073741824' || exit
     sql -e 'set global event_scheduler = off' 2>/dev/null
-    said=$(mariadb --comments --max-allowed-packet=1G 2>&1 >/dev/null) || die "$(errors_in "$said" || echo "$said")"
+    said=$(send_rest 2>&1) || die "$(errors_in "$said" || echo "$said")"
+    sql -e "set sql_mode = ansi_quotes; $drop_definers" || exit
     summarize mariadb "$said"
 }}
 """
-"""The client repeats a statement that fails, with its rows or passwords, so only the lines of errors are shown."""
+"""The client repeats a statement that fails, with its rows or passwords, so only the lines of errors are shown.
+
+A dump uses some objects before it creates them, so `load_rest` makes stand-ins. If one fails, the load tells the error.
+
+- A column's default may use a sequence of a later database. The dump replaces that stand-in.
+- A view on a view or function needs the definer of that, with its rights. The real account would not do: its grants may
+  need those same views, or it may have been dropped. These stand-ins cannot log in, and are dropped after the data.
+
+The load is lenient, because a server may hold tables that are too wide, and rows that fail a check, from an import.
+"""
 
 _END_OF_ACCOUNTS = "-- skep: end of accounts"
 
@@ -121,3 +158,6 @@ load_rest
 finish_load
 """
 """Such a dump has no accounts, so the copy keeps those of its variables and init scripts."""
+
+BY_HAND = f"{{ {_WITHOUT_LOCKS} DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | mariadb --force -p"
+"""It needs a single session, because the dump changes root's password."""

@@ -19,20 +19,48 @@ FUNCTIONS = r"""
 unset PGCLIENTENCODING
 export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off'
 sql() { PGCLIENTENCODING=UTF8 PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog" psql -XwqAt -v ON_ERROR_STOP=1 "$@"; }
-list_contents() {
+in_each_database() {
     names=$(sql -d template1 -c "select encode(convert_to(datname, 'UTF8'), 'hex'), datname from pg_database
         where datallowconn order by datname") || return
     printf '%s\n' "$names" | while IFS= read -r line; do
-        counts=$(printf '%s\n' "select format('select ''table '' || count(*) from only %s', oid::regclass)
-            from pg_class where relkind = 'r' and oid >= 16384 and relpersistence <> 't' and oid not in
-            (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e') \\gexec" |
-            { export PGDATABASE="${line#*|}"; sql; }) || exit
-        case ${line#*|}/$counts in postgres/|template*/) continue;; esac
-        printf 'database %s\n%s\n' "${line%%|*}" "$counts"
+        export PGDATABASE="${line#*|}"
+        "$1" "${line%%|*}" || exit
     done
 }
+count_rows() {
+    counts=$(printf '%s\n' "select format('select ''table '' || count(*) from only %s', oid::regclass)
+        from pg_class where relkind = 'r' and oid >= 16384 and relpersistence <> 't' and oid not in
+        (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e') \\gexec" | sql) || return
+    case $PGDATABASE/$counts in postgres/|template*/) return 0;; esac
+    printf 'database %s\n%s\n' "$1" "$counts"
+}
+list_contents() { in_each_database count_rows; }
+other_timescale() {
+    sql -c "select format('%s has %s', current_database(), value) from _timescaledb_catalog.metadata,
+        pg_available_extensions where key = 'timescaledb_version' and name = 'timescaledb'
+        and value <> default_version" 2>/dev/null || true
+}
+warn_of_timescale() {
+    [ -n "$(sql -d template1 -c "select 1 from pg_available_extensions where name = 'timescaledb'")" ] || return 0
+    warn_of "$1" "$(in_each_database other_timescale | tr '\n' , | sed 's/,$//; s/,/, /g')"
+}
+run_load() {
+    sql -d template1 -c 'alter role all set timescaledb.restoring = on' || exit
+    (run "$@")
+    code=$?
+    sql -d template1 -c 'alter role all reset timescaledb.restoring' && [ $code = 0 ] || exit 1
+    warn_of_timescale "TimescaleDB may fail, because the dump is of another version. Restore with that version's image"
+}
 """
-"""`list_contents` leaves out `postgres` and the templates if they have no table."""
+"""`in_each_database` passes the name in hexadecimal. `count_rows` leaves out `postgres` and the templates if they have
+no table.
+
+TimescaleDB loads a dump only with `timescaledb.restoring`, which other servers ignore. It is set for all roles, so that
+it also keeps the extension's background jobs away from half-loaded tables.
+"""
+
+_WITHOUT_NOISE = r"/circular foreign-key constraints on this table/{N;N;N;/ (hypertable|chunk|continuous_agg)\n/d;}"
+"""A script for sed. It drops the harmless warnings of four lines that TimescaleDB's own tables cause in each dump."""
 
 _PROPERTIES = """
 with own as (select * from pg_database where datname in ('postgres', 'template1'))
@@ -67,13 +95,20 @@ closed=$(names "select datname from pg_database where not datallowconn and datna
 settings=$(names "select name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'") &&
     spaces=$(names 'select spcname from pg_tablespace where oid >= 16384') &&
     subscriptions=$(names 'select subname from pg_subscription') || exit
-run pg_dumpall pg_dumpall -w --no-tablespaces
+dump() {{
+    errors=$(pg_dumpall -w --no-tablespaces 2>&1 >&7)
+    code=$?
+    printf '%s\n' "$errors" | sed -E '{_WITHOUT_NOISE}' >&2
+    return $code
+}}
+run pg_dumpall dump
 ends_with /dev/fd/7 '-- PostgreSQL database cluster dump complete' || die pg_dumpall has not finished its dump
 echo "SET client_encoding = 'UTF8'; SET default_transaction_read_only = off;" && sql -c "{_PROPERTIES}" || exit
 warn_of "settings of ALTER SYSTEM are not saved, and a load may need them. Move them to the service's command" \
     "$settings"
 warn_of 'tablespaces are not saved, so a restore puts their tables into the main volume' "$spaces"
 warn_of 'subscriptions come back disabled, and without their progress' "$subscriptions"
+warn_of_timescale 'the dump may not load, because the image has another TimescaleDB. Run ALTER EXTENSION with UPDATE'
 finish_dump
 """
 
@@ -105,14 +140,16 @@ without_own_role() {{
     cat && printf '\n%s\n' '\echo loaded'
 }}
 load() {{ ended=$(without_own_role | psql -Xwq -v ON_ERROR_STOP=1 -d postgres -o /dev/null) && [ "$ended" = loaded ]; }}
-run psql load
+run_load psql load
 finish_load
 """
 """Only the lines before the first `\\connect` are filtered: later ones may be rows. The echo proves the end."""
 
 LOAD_FOREIGN = r"""
 [ "$(head -c 5 /dev/stdin)" = PGDMP ] || refuse_foreign 'is no archive of pg_dump -Fc'
-run pg_restore pg_restore -w -d template1 --create --clean --if-exists --exit-on-error
+run_load pg_restore pg_restore -w -d template1 --create --clean --if-exists --exit-on-error
 finish_load
 """
 """An archive has one database and no roles, so the copy keeps what its init scripts have made."""
+
+BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U ${POSTGRES_USER:-postgres} -d postgres -f DUMP"

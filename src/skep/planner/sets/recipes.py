@@ -1,7 +1,7 @@
 """skep's own commands that dump and load a whole database server, for `x-skep.database`.
 
 They run like a user's commands, in the service's image under `COMMAND_SCRIPT`, and need only a POSIX shell and the
-server's clients. A stack stores none of them, so an upgrade of skep can mend them. `recipe_postgres.py` and
+server's clients. A stack stores none of them, so an upgrade of skep can fix them. `recipe_postgres.py` and
 `recipe_mariadb.py` have the scripts, and this module puts them together.
 
 A recipe that succeeds has two more results. Each line on its standard error is a warning; only the last ERROR_LINES are
@@ -47,6 +47,9 @@ _SERVERS = {
 _DUMPS = {"postgres/1": recipe_postgres.DUMP, "mariadb/1": recipe_mariadb.DUMP}
 _LOADS = {"postgres/1": recipe_postgres.LOAD, "mariadb/1": recipe_mariadb.LOAD}
 """By recipe. Never remove one: its sets may be kept for years."""
+
+BY_HAND = {"postgres/1": recipe_postgres.BY_HAND, "mariadb/1": recipe_mariadb.BY_HAND}
+"""By recipe, the command that loads the file DUMP in the container of a new server. It continues after errors."""
 
 READY_S = 300
 """How long a dump waits for a server that is still starting. Without a health check, Swarm cannot tell."""
