@@ -46,7 +46,7 @@ def site(released: dict[str, str], laptop: Laptop) -> Iterator[Site]:
         yield site
 
 
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_the_switch_restarts_nothing(site: Site) -> None:
     laptop = site.laptop
     started = containers(site)

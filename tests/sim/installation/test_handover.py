@@ -227,7 +227,8 @@ def fail(error: BaseException) -> None:
 def test_a_first_sync_in_flight_and_an_install_never_both_deploy(team: Team, request_number: int) -> None:
     team.push()
     team.git.delay_s = 20
-    team.admin.post("/v1/installation/servers", {"build": "build", "settings": {}, "setup": team.setup})
+    servers = {"build": "build", "settings": {}, "setup": team.setup, "defaults": "0.6"}
+    team.admin.post("/v1/installation/servers", servers)
     team.wait(1)
     team.edit("2")
     team.after = at_request(request_number, team.wait)

@@ -21,9 +21,8 @@ class DefaultsSwitch:
     defaults: Defaults = OLD_DEFAULTS
     is_requested: bool = False
 
-    def is_due(self, client: Client | None) -> bool:
-        """Whether the install switches the defaults. Raises CommandError if the folder has dropped the leader's."""
-        installed = _installed_name(client) if client else None
+    def is_due(self, installed: str | None) -> bool:
+        """Whether the install switches the defaults. Raises CommandError if the folder has dropped the `installed`."""
         if installed and not self.defaults.name:
             raise CommandError(
                 f"nothing was changed: the servers have the defaults of {installed}, and {MARKER_FILE} lacks them. "
@@ -44,7 +43,7 @@ class DefaultsSwitch:
         return lines
 
 
-def _installed_name(client: Client) -> str | None:
+def installed_defaults(client: Client) -> str | None:
     """The name of the defaults that the last install has recorded, or None if that is unknown."""
     try:
         expected = client.get(SERVERS_PATH)

@@ -10,7 +10,7 @@ from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of
-from skep.cli.install.defaults import DefaultsSwitch
+from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
 from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds
 from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
@@ -120,7 +120,8 @@ class ApiLeader:
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
         source = self.handover.plan(client, self.stacks)
-        switches = self.switch.is_due(client)
+        installed = installed_defaults(client) if client else None
+        switches = self.switch.is_due(installed)
         stacks = self._plan_stacks(client, is_new=is_new, switches=switches)
         self._told = stacks.lines
         sections = {
@@ -135,7 +136,7 @@ class ApiLeader:
             {**sections, "Unfinished": unfinished, **self._rebuild_plan},
             machines_differ=bool(groups),
             content_differs=bool(repositories) or stacks.has_work or source.has_work or switches,
-            is_settled=stacks.is_settled and source.is_settled and not unfinished,
+            is_settled=stacks.is_settled and source.is_settled and installed is not None and not unfinished,
             deploys_stacks=not self.handover.has_stacks,
         )
 

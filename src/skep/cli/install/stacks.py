@@ -82,7 +82,7 @@ class StacksPlan:
     lines: Sequence[str]
     has_work: bool
     is_settled: bool = True
-    obstacles: Sequence[str] = ()
+    obstacles: tuple[str, ...] = ()
 
 
 def _no_login(image: str) -> str:
@@ -357,7 +357,7 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
         lines.append("Each service whose tag has moved gets the new image, and restarts.")
     if stacks and adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
-    obstacles = [plain(cause) or "No server responds."] if stacks and not is_new else []
+    obstacles = (plain(cause) or "No server responds.",) if stacks and not is_new else ()
     return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles)
 
 
