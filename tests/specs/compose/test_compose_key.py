@@ -151,7 +151,8 @@ def test_harmless_lines_get_no_warning_and_equal_warnings_are_joined() -> None:
     ],
 )
 def test_the_warnings_name_what_production_lacks(service: str, top: str, expected: list[str]) -> None:
-    db = f"{{image: 'postgres:17', volumes: ['data:/var/lib/postgresql/data']{service}}}"
+    login = "environment: {POSTGRES_HOST_AUTH_METHOD: trust}"
+    db = f"{{image: 'postgres:17', {login}, volumes: ['data:/var/lib/postgresql/data']{service}}}"
     found = messages(read(f"x-skep: {{compose: true{top}}}\nservices:\n  db: {db}\n{DATA}"))
     assert len(found) == len(expected)
     assert all(part in message for part, message in zip(expected, found, strict=True))

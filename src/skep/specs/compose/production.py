@@ -1,17 +1,17 @@
 """Names what a file that was written for Compose lacks in production: a backup, and dumps of its databases."""
 
 from skep.model.database_images import server_in
-from skep.model.databases import RECIPES
 from skep.model.errors import shortened
 from skep.model.json import list_at, object_at, value_at
 from skep.model.stack import StackContents, StackService
 from skep.model.volumes import NO_DATA
+from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.report import QUOTED_MAX, Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
 
 def warn_about_gaps(contents: StackContents, project: Section, report: Report) -> None:
-    """Warn of the data that no backup has, and of the databases that a backup must stop."""
+    """Warn of the data that no backup has, and of the databases that have no dump."""
     unsaved = [service.name for service in contents.services if _unsaved_volumes(service)]
     if unsaved and contents.backup is None:
         names = shortened(", ".join(unsaved), QUOTED_MAX)
@@ -24,8 +24,9 @@ def warn_about_gaps(contents: StackContents, project: Section, report: Report) -
     for service in contents.services:
         server = server_in(str(value_at(service.body, "TaskTemplate", "ContainerSpec", "Image")))
         if server and service.name in unsaved and not service.options.is_dumped:
-            keys = f"`x-skep: {{database: {server}}}`" if server in RECIPES else "`dump` and `load` in its `x-skep`"
-            message = f"a backup stops this database to copy its files. For a dump while it runs, add {keys}"
+            database = database_to_advise(service.body)
+            keys = f"`x-skep: {{database: {database}}}`" if database else "`dump` and `load` in its `x-skep`"
+            message = f"a backup only copies the files of this database. For a dump while it runs, add {keys}"
             report.warn(project.section("services").at(service.name), message)
 
 
