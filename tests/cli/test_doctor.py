@@ -43,3 +43,10 @@ def test_json_has_every_finding(shell: Shell, front: FrontDouble, findings: tupl
     front.checkup = Checkup("prod", 0.0, not code, findings)
     result = shell.skep("doctor", "prod", "-o", "json")
     assert (result.code, json.loads(result.out)) == (code, as_json(front.checkup))
+
+
+def test_suggestions_come_last_and_fail_nothing(shell: Shell, front: FrontDouble) -> None:
+    front.checkup = Checkup("prod", 0.0, True, (DISK,), suggestions=("Switch the defaults.",))
+    result = shell.skep("doctor", "prod")
+    assert result.code == 0
+    assert result.out.endswith("\n\nSwitch the defaults.\n")

@@ -62,7 +62,7 @@ def test_compose_merges_the_keys_of_a_later_file() -> None:
         ("{to: a, keep: {daily: 0}}", ".keep: would keep no backup"),
         ("{to: a, keep: {daily: -1}}", ".keep.daily: must be at least 0"),
         ("{to: a, keep: 7}", ".keep: must be a mapping"),
-        ("{to: a, while: paused}", ".while: must be stopped or running"),
+        ("{to: a, while: paused}", ".while: must be frozen, stopped or running"),
         ("{to: a, stop_deadline: 0}", ".stop_deadline: must be at least 1s"),
     ],
 )
@@ -95,7 +95,7 @@ def test_a_mount_takes_the_same_policy() -> None:
         (mount("{}"), ".To: is required"),
         (mount("{To: a, Schedule: 0 3 30 2 *}"), ".Schedule: is never due"),
         (mount("{To: a, Keep: {Daily: 0}}"), ".Keep: would keep no backup"),
-        (mount("{To: a, While: paused}"), ".While: must be stopped or running"),
+        (mount("{To: a, While: paused}"), ".While: must be frozen, stopped or running"),
         (mount("{To: a}", "/srv/data"), ": is used only with Type volume"),
     ],
 )
