@@ -211,6 +211,8 @@ missing_dev_packages() {
   has pk12util || echo libnss3-tools
   has pebble || echo pebble
   has pipx || echo pipx
+  has mkfs.xfs || echo xfsprogs
+  has mkfs.btrfs || echo btrfs-progs
   has npm || echo npm
   has docker-registry || echo docker-registry
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql

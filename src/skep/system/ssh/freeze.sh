@@ -227,7 +227,9 @@ stage_volume() (
   find . -type f '(' "${HOT[@]}" -fprint0 "$entry/hot" -o -fprintf "$entry/cold" "$IDENTITY" ')'
   cp --archive --link . "$entry/staged/"
   xargs -0r cp --archive --reflink=auto --parents --remove-destination -t "$entry/staged/" <"$entry/hot"
-  touch --reference . "$entry/staged/"
+  # That has changed the times of their folders.
+  sed -z 's|/[^/]*$||' "$entry/hot" | sort -zu | tar --create --format posix --no-recursion --null --files-from - |
+    tar --extract --numeric-owner --directory "$entry/staged/"
 )
 
 stage() {
