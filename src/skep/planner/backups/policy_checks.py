@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import NamedTuple
 
-from skep.model.backup_policy import WITHOUT_STOP, BackupPolicy, Keep, StackPolicy
+from skep.model.backup_policy import AUTO, WITHOUT_STOP, BackupPolicy, BeforeRelease, Keep, StackPolicy
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
@@ -176,6 +176,12 @@ def _backups_by_volume(specs: Sequence[WorkloadSpec]) -> dict[str, _VolumeBackup
     return {volume: _VolumeBackups(policy, stopped_for(volume, policy)) for volume, policy in policies.items()}
 
 
+_RELEASE_CONDITIONS: Mapping[BeforeRelease, str] = {
+    AUTO: ", with the files only if that is quick and stops nothing",
+    WITHOUT_STOP: ", if that stops nothing",
+}
+
+
 def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
     """Describe a policy in a line, or return "" without one."""
     if policy is None:
@@ -188,7 +194,7 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
     text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
     if isinstance(policy, StackPolicy):
         if policy.before_release:
-            condition = ", if that stops nothing" if policy.before_release == WITHOUT_STOP else ""
+            condition = _RELEASE_CONDITIONS.get(policy.before_release, "")
             text += f"; a backup precedes each release{condition}"
         text += f"; drills run {when(policy.drill)}"
     return text
