@@ -5,7 +5,7 @@ is one backup of a whole stack.
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -18,7 +18,7 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.engine import ClusterKind
+from skep.model.engine import ClusterKind, Node
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.restic import Repository
@@ -148,6 +148,7 @@ class VolumeChecks:
     pins: Pins
     repositories: Mapping[str, Repository]
     clock: Clock
+    has_login: Callable[[str, Node], Awaitable[bool]]
 
     async def faults(
         self, requests: Sequence[DataRequest], *, is_new: bool = False, new_repositories: Collection[str] = ()
@@ -259,20 +260,29 @@ class VolumeChecks:
         now_s = self.clock.wall_s()
         stack = request.key.name
         pins = ClusterFacts(after, cluster.engines, cluster.sites).pins
-        old = policy_effects(stack, request.earlier, before, pins)
-        new = policy_effects(stack, request.contents, after, pins)
+        can_freeze = await self._can_freeze(cluster)
+        old = policy_effects(stack, request.earlier, before, pins, can_freeze=can_freeze)
+        new = policy_effects(stack, request.contents, after, pins, can_freeze=can_freeze)
         members = [member.volume for member in new.data.members] if new else []
         sizes = {volume: self.pins.transfers.of(cluster.name, volume).size_bytes for volume in members}
         sets = await self.pins.set_policies(cluster.name)
         others = {volume: owner for volume, (owner, _) in sets.items() if volume in volumes and owner != stack}
         return (
             *upgrade_notes(before, specs),
-            *policy_notes(volumes, before, after, now_s, members),
+            *policy_notes(volumes, before, after, now_s, members, can_freeze=can_freeze),
             *(displaced_notes(others, after, await self.pins.stored(cluster.name)) if others else ()),
             *(joining_notes(new, before) if new else ()),
             *(leaving_notes(stack, old, new, after) if old else ()),
             *(set_notes(stack, new, sizes, now_s) if new and new != old else ()),
         )
+
+    async def _can_freeze(self, cluster: _Cluster) -> bool:
+        """Whether skep has SSH logins for the nodes of the request's volumes, or for all if these have none yet."""
+        if cluster.swarm is None:
+            return not cluster.engines
+        homes = [site.node for site in cluster.sites.values() if site.node]
+        nodes = homes or [node for node in cluster.swarm.nodes if node.state != "down"]
+        return all([await self.has_login(cluster.name, node) for node in nodes])
 
     async def _access_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Warn of each repository in the request's policies that the Swarm's jobs cannot use yet."""

@@ -116,7 +116,16 @@ class Objects:
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
             ConflictCheck(catalog, topology, plugins, static),
             SafetyCheck(catalog, topology, plugins, clusters, static, core.observations, elsewhere, core.reach),
-            VolumeChecks(catalog, topology, clusters, static, core.pins, core.repositories, world.clock),
+            VolumeChecks(
+                catalog,
+                topology,
+                clusters,
+                static,
+                core.pins,
+                core.repositories,
+                world.clock,
+                core.node_engines.has_login,
+            ),
             SubnetChecks(catalog, topology, clusters, static),
             MountChecks(catalog, core.observations, core.mounts),
         )

@@ -258,12 +258,24 @@ class NodeEngines:
 
         Raises NoNodeEndpointError if there is none, and UnavailableError if the engine does not respond.
         """
+        endpoint = await self._ssh_endpoint(cluster, node)
+        if (await self._engines.engine(endpoint).info()).node_id != node.id:
+            raise NoNodeEndpointError(f"{endpoint} leads to another host than node {node.name}")
+        return endpoint
+
+    async def has_login(self, cluster: str, node: Node) -> bool:
+        """Whether skep knows an `ssh://` endpoint of a node's host. This does not try it."""
+        try:
+            await self._ssh_endpoint(cluster, node)
+        except NoNodeEndpointError:
+            return False
+        return True
+
+    async def _ssh_endpoint(self, cluster: str, node: Node) -> str:
         known = (await self._host_endpoint(cluster, node), await self._configured_endpoint(cluster, node))
         endpoint = next(filter(_is_ssh, known), "") or self._template_endpoint(cluster, node)
         if not _is_ssh(endpoint):
             raise NoNodeEndpointError(f"skep does not reach node {node.name} by SSH. {_set_template(cluster)}")
-        if (await self._engines.engine(endpoint).info()).node_id != node.id:
-            raise NoNodeEndpointError(f"{endpoint} leads to another host than node {node.name}")
         return endpoint
 
     async def if_known(self, cluster: str, node: Node) -> Engine | None:

@@ -26,14 +26,12 @@ class ClusterFacts:
     engines: the number of its plain Engines, or 0 for a Swarm.
     sites: where the request's volumes are, as far as that is known.
     refusal: why it has no backups at all, if so.
-    can_freeze: skep reaches its nodes by SSH, so a backup `while: frozen` needs no stop.
     """
 
     specs: Sequence[WorkloadSpec]
     engines: int
     sites: Mapping[str, VolumeSite]
     refusal: str = ""
-    can_freeze: bool = True
 
     @property
     def pins(self) -> dict[str, Pin]:
@@ -148,13 +146,16 @@ def policy_notes(
     after: Sequence[WorkloadSpec],
     now_s: float,
     members: Collection[str] = (),
+    *,
+    can_freeze: bool = True,
 ) -> Iterator[str]:
     """Describe the backups of each of the `volumes` whose policy changes, or whose backup stops other services.
 
     `before` and `after` are the cluster's workloads. `members` are the volumes that belong to a stack's set afterwards.
+    Unless the cluster `can_freeze`, a backup `while: frozen` stops its writers too.
     """
-    old = _backups_by_volume(before)
-    new = _backups_by_volume(after)
+    old = _backups_by_volume(before, can_freeze=can_freeze)
+    new = _backups_by_volume(after, can_freeze=can_freeze)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
             change = "joins its stack's set" if volume in members else "is no longer backed up"
@@ -164,12 +165,12 @@ def policy_notes(
             yield from file_notes([Member(volume, new[volume].policy.while_)], after)
 
 
-def _backups_by_volume(specs: Sequence[WorkloadSpec]) -> dict[str, _VolumeBackups]:
+def _backups_by_volume(specs: Sequence[WorkloadSpec], *, can_freeze: bool) -> dict[str, _VolumeBackups]:
     policies = backup_policies(specs)
     writers = sorted(map(writer_of, specs), key=lambda writer: writer.name) if policies else []
 
     def stopped_for(volume: str, policy: BackupPolicy) -> tuple[str, ...]:
-        if policy.while_ != "stopped":
+        if policy.while_ == "running" or (policy.while_ == "frozen" and can_freeze):
             return ()
         return tuple(writer.name for writer in writers if volume in writer.sources and not writer.once)
 
