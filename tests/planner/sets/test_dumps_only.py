@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from skep.model.backup_policy import BackupPolicy
 from skep.model.sets import StackTransferRecord
 from skep.model.timetable import timetable
 from skep.planner.backups.freezes import may_stop
@@ -20,7 +21,7 @@ from tests.planner.sets.test_retention import BROKEN, LAST, NOW_S, listing, tran
 @pytest.mark.parametrize("schedule", ["30 0 * * *", "30 2 * * *", "47 3 * * *", "30 23 * * *"])
 def test_a_nightly_backup_may_stop_on_each_day_of_a_year(zone: str, schedule: str) -> None:
     for last_s, due_s in pairwise(islice(timetable(schedule, zone).after(NOW_S), 366)):
-        assert may_stop(due_s, last_s)
+        assert may_stop(due_s, last_s, BackupPolicy("offsite", schedule, zone))
 
 
 @pytest.mark.parametrize(

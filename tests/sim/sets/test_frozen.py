@@ -102,8 +102,8 @@ async def test_a_backup_by_hand_stops_the_writers_that_it_cannot_freeze(app: App
 async def test_a_volumes_schedule_stops_its_writers_once_a_day(app: Application) -> None:
     system = await open_frozen(app)
     system.freeze_faults = [TOO_LARGE] * 4
-    now_s = app.sim.clock.wall_s()
-    backups = [await back_up_volume(app, due_s=now_s + hours * HOUR_S) for hours in (0, 1, 22, 23)]
+    midnight_s = app.sim.clock.wall_s() // (24 * HOUR_S) * 24 * HOUR_S
+    backups = [await back_up_volume(app, due_s=midnight_s + hours * HOUR_S) for hours in (0, 1, 23, 24)]
     assert [backup.state for backup in backups] == ["succeeded", "failed", "failed", "succeeded"]
     assert [bool(backup.services) for backup in backups] == [True, False, False, True]
     assert [saved.content.torn for saved in app.restic.repository.snapshots] == [False, False]
@@ -123,6 +123,8 @@ async def test_a_node_without_ssh_sudo_or_systemd_keeps_the_stop(app: Applicatio
     await check("a password is required")
     app.sim.node_endpoints.clear()
     await check("by SSH")
+    app.policy["keep"] = {"daily": 7}
+    assert "each backup stops shop_web" in "\n".join((await app.deploy()).notes)
     await app.do(BACKUP)
     check_sets(app, 1)
 

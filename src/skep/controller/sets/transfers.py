@@ -87,7 +87,8 @@ class StackTransfers:
         self._require_turn(request)
         request = replace(request, selected=selection.short_names(observed.stack, request.selected))
         unfrozen_due_s = self.records.document(request.stack).unfrozen_due_s
-        request = replace(request, may_stop=freezes.may_stop(request.due_s, unfrozen_due_s))
+        may_stop = freezes.may_stop(request.due_s, unfrozen_due_s, observed.stack.policy)
+        request = replace(request, may_stop=may_stop)
         if request.source_stack:
             repository = await self._planner.source_repository(request, observed.stack)
         else:

@@ -14,16 +14,19 @@ if it `may_stop`, and otherwise fails.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
+from skep.model.backup_policy import BackupPolicy
 from skep.model.durations import duration_text
 from skep.model.freezes import FREEZE_MAX_S, FreezeAction, FreezeOrder, FreezeReport, FreezeState
+from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
 from skep.planner.backups.orders import owner_of
 
 ATTEMPTS_MAX = 3
 
-STOPS_APART_S = 23 * 3600.0
-"""The least time between two scheduled backups that stop instead of freezing. A day can have 23 hours."""
+SHORTEST_DAY_S = 23 * 3600.0
 
 UNREACHABLE_S = 120.0
 """How long a backup waits for a host that does not respond to SSH."""
@@ -74,12 +77,18 @@ def without_obstacles(
     return tuple(replace(item, is_frozen=False) if item.home_id in unable else item for item in items), notes
 
 
-def may_stop(due_s: float, last_due_s: float) -> bool:
+def may_stop(due_s: float, last_due_s: float, policy: BackupPolicy | None) -> bool:
     """Whether the backup of this due time may stop the writers that it cannot freeze. One by hand has 0, and may.
 
-    `last_due_s` is that of the last scheduled backup which has done so.
+    `last_due_s` is that of the last scheduled backup which has done so. Each calendar day gets one stop, so the stops
+    of an hourly schedule stay at night.
     """
-    return not due_s or abs(due_s - last_due_s) >= STOPS_APART_S
+    zone = ZoneInfo((policy and policy.timezone) or "UTC")
+    if not due_s or datetime.fromtimestamp(due_s, zone).date() != datetime.fromtimestamp(last_due_s, zone).date():
+        return True
+    # Daylight saving time can push a nightly backup into the day of the next one.
+    next_s = next_due_s(policy.schedule, policy.timezone, last_due_s) if policy and policy.schedule else None
+    return due_s == next_s and due_s - last_due_s >= SHORTEST_DAY_S
 
 
 def plan_lines(stored: StoredTransfer) -> Iterator[str]:

@@ -427,7 +427,7 @@ def new_transfer(
         steps_of(request.kind, item=first, saves=not request.no_save),
         since_s=bare.created_s,
         stop_s=policy.stop_deadline_s if policy else STOP_DEADLINE_S,
-        may_stop=freezes.may_stop(request.due_s, records[first.volume].unfrozen_due_s),
+        may_stop=freezes.may_stop(request.due_s, records[first.volume].unfrozen_due_s, policy),
     )
 
 

@@ -21,6 +21,7 @@ readonly INTERRUPTED=75             # the exit code of `stage` if a writer did n
 # The speeds of a small server, from which a freeze is estimated.
 readonly LINKS_PER_MS=50 FILES_PER_MS=5 KIB_PER_MS=100
 readonly RESERVE_KIB=65536
+readonly EXTRAS_UNTIL_MS=5000 # optional work must not bring a freeze near its limit
 
 frozen_ms=0
 
@@ -133,39 +134,65 @@ watch() {
 
 # --- freeze
 
-# Adds the volumes that are to be staged to `staged`, and the others to `skipped`. Ends the action if they cannot fit.
-#
-# Spare time goes into work that avoids another attempt: full copies, and from the second attempt on, unchanged volumes.
-plan_staging() {
-  local volume entry ms kib full_ms full_kib free_kib total_ms=0 total_kib=0
-  local spare_ms=$((attempt == 1 ? 500 : 3000))
+# The plan of the freeze, and its estimate.
+staged=()
+skipped=()
+total_ms=0
+total_kib=0
+
+# Whether a volume's disk has room for so many KiB beyond the plan. The services need room too.
+has_room() {
+  (($(df -k --output=avail "volumes/$1/live/" | tail -n 1) >= 2 * (total_kib + $2) + RESERVE_KIB))
+}
+
+plan_work() {
+  total_ms=$((total_ms + $1))
+  total_kib=$((total_kib + $2))
+}
+
+# Plans to stage the changed volumes. Ends the action if they cannot fit.
+plan_changed() {
+  local volume entry ms kib full_ms full_kib
   for volume in "${volumes[@]}"; do
     entry=volumes/$volume
-    read -r ms kib full_ms full_kib < <(estimate "$entry")
-    if [[ ! -e $entry/changed ]]; then
-      if ((attempt == 1 || ms > spare_ms)); then
-        skipped+=("$volume")
-        continue
-      fi
-      spare_ms=$((spare_ms - ms))
-    fi
-    if ((full_ms - ms <= spare_ms)) || ! shows_changes "$entry"; then
+    [[ -e $entry/changed ]] || continue
+    estimate "$entry" >"$entry/estimate"
+    read -r ms kib full_ms full_kib <"$entry/estimate"
+    if shows_changes "$entry"; then
+      plan_work "$ms" "$kib"
+    else
       touch "$entry/full"
-      spare_ms=$((spare_ms - (full_ms - ms)))
-      ms=$full_ms
-      kib=$full_kib
+      plan_work "$full_ms" "$full_kib"
     fi
     staged+=("$volume")
-    total_ms=$((total_ms + ms))
-    total_kib=$((total_kib + kib))
-    free_kib=$(df -k --output=avail "$entry/live/" | tail -n 1)
-    if ((2 * total_kib + RESERVE_KIB > free_kib)); then
-      finish failed "the disk has $((free_kib / 1024))MiB free, too little to stage $((total_kib / 1024))MiB"
-    fi
+    has_room "$volume" 0 || finish failed "the disk is too full to stage $((total_kib / 1024))MiB"
   done
   if ((total_ms > STAGING_S * 1000)); then
     finish failed "staging ${staged[*]} would take about $((total_ms / 1000 + 1))s, with $((total_kib / 1024))MiB to copy"
   fi
+}
+
+# Spends spare time on work that avoids another attempt: full copies, and from the second attempt on, unchanged volumes.
+plan_extras() {
+  local volume entry ms kib full_ms full_kib limit_ms=$((total_ms + (attempt == 1 ? 500 : 3000)))
+  ((limit_ms <= EXTRAS_UNTIL_MS)) || limit_ms=$EXTRAS_UNTIL_MS
+  for volume in "${volumes[@]}"; do
+    entry=volumes/$volume
+    [[ -e $entry/changed ]] || estimate "$entry" >"$entry/estimate"
+    read -r ms kib full_ms full_kib <"$entry/estimate"
+    if [[ ! -e $entry/changed ]]; then
+      if ((attempt == 1 || total_ms + ms > limit_ms)) || ! has_room "$volume" "$kib"; then
+        skipped+=("$volume")
+        continue
+      fi
+      plan_work "$ms" "$kib"
+      staged+=("$volume")
+    fi
+    if [[ ! -e $entry/full ]] && ((total_ms + full_ms - ms <= limit_ms)) && has_room "$volume" $((full_kib - kib)); then
+      touch "$entry/full"
+      plan_work $((full_ms - ms)) $((full_kib - kib))
+    fi
+  done
 }
 
 # Runs `stage` in a unit, so that systemd runs `thaw` in time, whatever becomes of this script and of skep.
@@ -189,14 +216,15 @@ run_unit() {
 }
 
 freeze() {
-  local volume staged=() skipped=()
+  local volume
   for volume in "${volumes[@]}"; do
     if [[ $STAGES_ALL == yes ]] || ! is_unchanged "volumes/$volume"; then touch "volumes/$volume/changed"; fi
   done
   require_same_epoch
   compgen -G 'volumes/*/changed' >/dev/null || finish "done"
 
-  plan_staging
+  plan_changed
+  plan_extras
   for volume in "${staged[@]}"; do
     docker volume create --label "$LABEL=$volume" "$STAGED_PREFIX$volume" >/dev/null
     ln -s "$(folder_of "$STAGED_PREFIX$volume")" "volumes/$volume/staged"
