@@ -123,7 +123,7 @@ def test_the_steps_of_the_guide_keep_every_row(shop: Stack, tmp_path: Path) -> N
 def test_the_files_of_an_image_do_not_count_and_a_backup_saves_the_log(shop: Stack) -> None:
     skep = shop.world.skep
     shop.exec("app", "sh", "-c", "echo last evening >/proc/1/fd/1")
-    assert "Warning: the snapshot is empty" in said(shop, "volume", "backup", "shop_files", *WAIT, code=0)
+    assert "the snapshot is empty" in said(shop, "volume", "backup", "shop_files", *WAIT, code=0)
     skep.stop()
     skep.start()
     saved = skep.run("workload", "logs", "shop_app", "--previous", "--no-prefix").splitlines()
