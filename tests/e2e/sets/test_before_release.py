@@ -61,7 +61,6 @@ def test_the_dump_from_before_a_release_restores_only_the_database(swarm: Swarm)
     told = skep.run("stack", "rollback", "blog", *WAIT)
     [command] = re.findall("the data has not gone back.*`skep (stack restore blog db .*?)`", told)
     restored = skep.run(*command.split(), "--yes", *WAIT)
-    print(listed, told, restored)
     assert "volume blog_uploads keeps its current data" in restored
     assert swarm.sql("blog", "select * from orders").strip() == "1|fragile"
     assert swarm.exec("blog_web", "ls", "/uploads").strip() == "newer"

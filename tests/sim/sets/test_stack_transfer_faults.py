@@ -31,8 +31,8 @@ from tests.sim.sets.application import (
 pytestmark = pytest.mark.slow
 
 STEPS = {
-    "backup": "queued dump volumes :first-backup :init :stop :backup :start save seal clean",
-    "live": ":init save",
+    "backup": "queued dump save init volumes :first-backup :stop :backup :start seal clean",
+    "live": "save :backup",
     "drill": "queued fetch load verify finish clean",
     "restore": "queued fetch load verify finish volumes :read :stop :save :keep :restore :pin :start clean",
     "rescue": "load :restore",
