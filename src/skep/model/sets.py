@@ -189,6 +189,11 @@ class StackTransfer:
         return self.state is TransferState.RUNNING
 
     @property
+    def is_by_hand(self) -> bool:
+        """Whether a user has asked for it, and no schedule, release or new image."""
+        return not (self.due_s or self.release or self.gives_way)
+
+    @property
     def is_complete(self) -> bool:
         """Whether it has succeeded for the whole stack, and not only for its dumps or some services."""
         return self.state is TransferState.SUCCEEDED and not (self.dumps_only or self.selected)

@@ -7,11 +7,13 @@ from typing import Any
 import pytest
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.sets import StackTransferRecord
+from skep.model.sets import StackTransferRecord, StoredStackTransfer, StoredStackTransfers
 from skep.model.timetable import timetable
+from skep.model.transfers import StackVolumesRequest, TransferKind
 from skep.planner.backups.freezes import may_stop
 from skep.planner.sets.due_times import schedules_of
 from skep.planner.sets.problems import stack_problems
+from skep.planner.sets.records import with_change
 from skep.planner.sets.retention import Retention, snapshots_to_forget
 from tests.planner.sets.test_problems import DAY, POLICY, SHOP, record_of
 from tests.planner.sets.test_retention import BROKEN, LAST, NOW_S, listing, transfer
@@ -63,3 +65,21 @@ def test_dumps_do_not_hide_a_failure_of_the_files() -> None:
     assert reasons(at_dump, "succeeded 1.5", 1.51) == []
     assert reasons(at_dump, "succeeded 1.5", 1.51, due_s=0.0, release=2) == ["BackupFailed"]
     assert reasons(at_files, "succeeded 1.5", 1.51) == ["BackupFailed"]
+
+
+def test_a_nightly_backup_that_gave_way_is_overdue_that_morning() -> None:
+    covered = replace(SHOP, policy=replace(POLICY, drill=""))
+    record = record_of("backup succeeded 1")
+    partial = replace(record_of("backup succeeded 2").transfers[0], dumps_only=True)
+    record = replace(record, transfers=(partial, *record.transfers))
+    [problem] = stack_problems(record, covered, schedules_of(covered, record), 2.1 * DAY)
+    assert problem.reason == "BackupOverdue"
+
+
+@pytest.mark.parametrize(("stopped", "spent_s"), [((), 0), (("shop_web",), DAY)])
+def test_only_a_real_stop_uses_up_that_of_the_day(stopped: tuple[str, ...], spent_s: float) -> None:
+    backup = replace(transfer("a", state="running"), due_s=DAY, freeze_fault="no room", services=stopped)
+    stored = StoredStackTransfer(
+        backup, volumes=StackVolumesRequest(TransferKind.BACKUP, "shop", "prod", "offsite", ())
+    )
+    assert with_change(StoredStackTransfers("shop", (stored,)), stored).unfrozen_due_s == spent_s

@@ -91,9 +91,9 @@ def test_a_user_can_waive_the_estimate_of_the_space(kind):
     async def test(app):
         await app.open()
         await app.do(BACKUP)
-        size = max(content.size_bytes for content in app.sealed()[0].values())
+        sizes = {app.home(volume).host.name: part.size_bytes for volume, part in app.sealed()[0].items()}
         for machine in app.sim.world.machines.values():
-            app.restic.free_bytes[machine.host.name] = size + 1
+            app.restic.free_bytes[machine.host.name] = sizes.get(machine.host.name, 0) + 1
         with pytest.raises(RefusedError, match=f"`skep stack {kind} shop` with --ignore-space"):
             await app.start(kind, force=True)
         assert "the disk may fill up" in str((await app.plan(kind, ignore_space=True)).notes)

@@ -30,7 +30,10 @@ async def fail_release(app: Application, service: str) -> None:
 @with_application
 async def test_the_dump_of_a_release_outlasts_keep_and_undoes_it(app: Application) -> None:
     app.policy["keep"] = {"last": 1}
+    app.file["services"]["cache"] = {"image": "web:1", "volumes": ["cache:/cache"]}
+    app.file["volumes"]["cache"] = {}
     await opened(app, "stopped")
+    app.restic.write(app.home("shop_cache").host, "shop_cache", "page")
     assert "the dump of shop_db is first saved" in str((await app.deploy()).notes)
     [backup] = backups(app)
     assert backup.services == ()
@@ -43,6 +46,9 @@ async def test_the_dump_of_a_release_outlasts_keep_and_undoes_it(app: Applicatio
     await app.core.commands.rollback(SHOP, None, ANN)
     await app.settle()
     assert f"`skep stack restore shop db --at {backup.set_id}`" in await stated(app, "DataNotRolledBack")
+    await app.start(RESTORE, selected=("cache",), force=True)
+    assert (await app.result()).state == "succeeded"
+    assert await stated(app, "DataNotRolledBack")
     await app.do(RESTORE, selected=("db",), set_id=backup.set_id, force=True)
     assert migrated not in app.content(DATA).rows
     assert not await stated(app, "DataNotRolledBack")
@@ -126,7 +132,9 @@ def test_the_fix_of_a_failed_release_keeps_both_dumps(is_backup_waiting: bool) -
         app.web["image"] = "web:2"
         assert (await app.deploy()).backs_up
         await app.result()
-        later, first = app.core.sets.records.of("shop").transfers
+        first, later = backups(app)
+        by_hand = [past.state for past in app.core.sets.records.of("shop").transfers if past.is_by_hand]
+        assert by_hand == (["cancelled"] if is_backup_waiting else [])
         assert later.state == "succeeded"
         assert spared_sets(await app.core.catalog.require(SHOP)) == {first.set_id, later.set_id}
         await app.core.commands.rollback(SHOP, None, ANN)
@@ -179,5 +187,28 @@ def test_a_release_stops_writers_only_if_asked(before_release, obstacle: str, ha
         assert len(app.sealed()) == (1 if result in ("frozen", "stopped") else 0)
         if result == "frozen":
             assert backup.frozen_s > 0
+
+    with_application(body)()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("has_dump", "is_scheduled", "states"),
+    [(True, True, ["succeeded", "succeeded"]), (False, True, ["skipped", "running"]), (False, False, ["skipped"])],
+)
+def test_a_release_waits_for_no_long_copy(has_dump: bool, is_scheduled: bool, states: list[str]) -> None:
+    async def body(app: Application) -> None:
+        if not has_dump:
+            del app.db["x-skep"]
+        await opened(app, "running")
+        app.restic.delays_s[UPLOADS] = 3000
+        if is_scheduled:
+            await app.start(BACKUP, due_s=app.sim.clock.wall_s())
+        await app.deploy()
+        assert image(app) == "web:2"
+        transfers = app.core.sets.records.of("shop").transfers
+        assert [transfer.state for transfer in transfers] == states
+        assert transfers[0].release == 2
+        assert not transfers[-1].is_complete
 
     with_application(body)()

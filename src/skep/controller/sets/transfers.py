@@ -119,6 +119,28 @@ class StackTransfers:
         if ended:
             await self._event_log.announce(str(Key(Kind.STACK, stack)), *event_of(ended[-1]))
 
+    async def limit_wait(self, request: StackTransferRequest, *, follows_failure: bool) -> None:
+        """Keep a release's backup from waiting long for the files of a running backup. Call this while it waits.
+
+        The running backup ends with its dumps. If it has none, the release would gain nothing, and skips its own.
+        """
+        active = self.records.of(request.stack).active
+        running = self.records.document(request.stack).named(active.id) if active else None
+        if running is None:
+            return
+        files = self._volume_transfer_of(running)
+        if not dumps_only.has_had_its_time(running, files, self._clock.wall_s(), follows_failure=follows_failure):
+            return
+        if not running.saved_dumps:
+            await self._record_unstarted(request, TransferState.SKIPPED, "another backup was still copying the files")
+            return
+        # A user who has asked for a complete backup must not be told of a success.
+        state = TransferState.CANCELLED if running.transfer.is_by_hand else TransferState.SKIPPED
+        ended = steps.failed(
+            running, f"the release of generation {request.release} could not wait for the files", state
+        )
+        await self.records.change_transfer(running.transfer, lambda current: ended if current == running else current)
+
     # --- Starting and cancelling
 
     async def start(self, request: StackTransferRequest, known_set: BackupSet | None = None) -> StackTransfer:

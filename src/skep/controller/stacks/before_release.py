@@ -17,7 +17,7 @@ from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.sets import StackStep, StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
 from skep.planner.stacks.before_release import AFTER_FAILURE, WAY_PAST, backup_for, release_id, with_backup, with_set_of
@@ -92,10 +92,6 @@ class ReleaseBackups:
         record = self.transfers.records.of(document.key.name)
         revision = document.history[0]
         if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
-            if failed and (running := self._backup_past_its_dumps(record.stack)):
-                # Its files may wait for this very deploy, so its dumps must do.
-                await self._store(document, with_backup(current_deploy(document), running, failed))
-                return OPEN
             return await self._start(document, follows_failure=failed is not None)
         if transfer.is_active or transfer.state is TransferState.SKIPPED:  # after a skip, the next call opens the gate
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
@@ -104,17 +100,9 @@ class ReleaseBackups:
         await self._store(document, with_backup(current_deploy(document), transfer, failed))
         return OPEN
 
-    def _backup_past_its_dumps(self, stack: str) -> StackTransfer | None:
-        """The stack's running backup, if it has saved its dumps and is at its files."""
-        transfers = self.transfers.records.document(stack).transfers
-        at_files = (stored for stored in transfers if stored.transfer.step is StackStep.VOLUMES)
-        return next((stored.transfer for stored in at_files if stored.saved_dumps), None)
-
     async def _start(self, document: SpecDocument, *, follows_failure: bool) -> Gated:
         stack = document.key.name
         generation = document.generation
-        if waiting := await self._wait_for_other(stack):
-            return Gated(waiting)
         who = document.history[0].who
         why = f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
@@ -123,6 +111,10 @@ class ReleaseBackups:
             request = replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
         if follows_failure and request.must_be_quick:
             request = replace(request, without_files=AFTER_FAILURE)
+        if waiting := await self._wait_for_other(stack):
+            if request.must_be_quick:
+                await self.transfers.limit_wait(request, follows_failure=follows_failure)
+            return Gated(waiting)
         try:
             await self.transfers.start(request)
         except (NotFoundError, RefusedError) as error:

@@ -314,7 +314,9 @@ class StackReconciler:
         """Drop a rollback's note about its data, once a user has answered it with a restore or a backup."""
         deploy = current_deploy(document)
         transfers = self._workloads.transfers(document.key.name).transfers if deploy.data_note else ()
-        if not any(settles_data(transfer, document.history[0]) for transfer in transfers):
+        if not any(
+            settles_data(transfer, document.history[0], stack_of(document.spec).contents) for transfer in transfers
+        ):
             return document
         return await self._catalog.set_deploy(document, replace(deploy, data_note=""), self._records.term)
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from skep.model.durations import duration_text
 from skep.model.errors import RefusedError
-from skep.model.sets import StackTransfer, StoredStackTransfer
+from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer
 from skep.model.transfers import StoredTransfer, TransferKind, TransferState
 from skep.planner.backups.stack_volumes import READ_BYTES_PER_S
 from skep.planner.explain.object_problems import listing
@@ -17,7 +17,7 @@ QUICK_S = 60.0
 """With `before_release: auto`, a release takes the files only if they should take less than this."""
 
 PATIENCE_S = 3 * QUICK_S
-"""A release whose dumps are saved gives the files up after this time, since the estimate was wrong."""
+"""Such a release waits this long for the files of its own backup, or of one that is already running."""
 
 UPLOAD_BYTES_PER_S = 10e6
 """The assumed speed for data that the repository lacks: a link of 100 Mbit/s."""
@@ -59,16 +59,30 @@ def copy_duration_s(sizes: Mapping[str, int], last_good: StackTransfer | None, r
     return sum(sizes.values()) / READ_BYTES_PER_S + new_bytes / UPLOAD_BYTES_PER_S
 
 
+def has_had_its_time(
+    running: StoredStackTransfer, volume_transfer: StoredTransfer | None, now_s: float, *, follows_failure: bool
+) -> bool:
+    """Whether a release stops waiting for the files of this running backup.
+
+    It waits for a backup by hand, unless it follows a failed release: that backup may wait for this very release.
+    """
+    if volume_transfer is None or volume_transfer.outcome or running.transfer.step is not StackStep.VOLUMES:
+        return False
+    files = volume_transfer.transfer
+    is_slow = files.kind is TransferKind.BACKUP and files.is_active and now_s - files.created_s >= PATIENCE_S
+    return is_slow and (follows_failure or not running.transfer.is_by_hand)
+
+
 def why_given_up(stored: StoredStackTransfer, volume_transfer: StoredTransfer, now_s: float) -> str:
     """Why a backup ends without the files that it has begun to save, and without a failure, or ""."""
     files = volume_transfer.transfer
     has_failed = volume_transfer.outcome is TransferState.FAILED
     if has_failed and files.freeze_fault and stored.volumes and not stored.volumes.may_stop:
         return f"the files need a stop, which this backup may not make: {files.freeze_fault}"
-    if not (stored.request and stored.request.must_be_quick and stored.saved_dumps):
+    if not (stored.request and stored.request.must_be_quick):
         return ""
-    if has_failed:
+    if has_failed and stored.saved_dumps:
         return f"the backup of the files failed: {files.error}"
-    if files.is_active and now_s - files.created_s >= PATIENCE_S:
+    if files.is_active and not volume_transfer.outcome and now_s - files.created_s >= PATIENCE_S:
         return f"the backup of the files took more than {duration_text(PATIENCE_S)}"
     return ""

@@ -27,7 +27,7 @@ PLANNING_S = 120.0
 """The grace period before a due time counts as overdue: it is stored only after the jobs of its plan."""
 
 FILES_LATE_S = 26 * 3600.0
-"""How long backups that cannot freeze may leave the files out: a day of 25 hours, and an hour for a slower backup."""
+"""How long scheduled backups may leave the files out: a day of 25 hours, and an hour for a slower backup."""
 
 
 def stack_problems(
@@ -93,8 +93,8 @@ def _is_as_new(success: StackTransfer, failure: StackTransfer) -> bool:
 def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
     """The wall time from which a schedule is overdue.
 
-    Due times during the last success were skipped for it, so they do not count. A backup that could not freeze its
-    writers has served its due time, until the files have had no backup for FILES_LATE_S.
+    Due times during the last success were skipped for it, so they do not count. A backup that did without its
+    files has served its due time, until the files have had no backup for FILES_LATE_S.
     """
     last = record.last_proof if kind is DRILL else (record.last_good or record.lost_backup)
     own = [transfer for transfer in record.transfers if transfer.kind is kind]
@@ -107,11 +107,10 @@ def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: Sche
     grace_s = LATE_MAX_S if is_catching_up else PLANNING_S
     work = Recurrence(start.schedule, start.timezone, since_s, missed, grace_s)
     served = (due for due in own if due.due_s and due.state in (TransferState.SUCCEEDED, TransferState.SKIPPED))
-    unfrozen_s = last_past_s((due.ended_s for due in served if due.freeze_fault), now_s)
-    if unfrozen_s <= since_s:
+    partial_s = last_past_s((due.ended_s for due in served if due.freeze_fault or due.dumps_only), now_s)
+    if partial_s <= since_s:
         return overdue_s(work)
-    files_late_s = max(overdue_s(work), since_s + FILES_LATE_S)
-    return min(files_late_s, overdue_s(replace(work, since_s=unfrozen_s)))
+    return min(since_s + FILES_LATE_S, overdue_s(replace(work, since_s=partial_s)))
 
 
 def _problem(

@@ -65,7 +65,7 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     before = document.named(changed.transfer.id)
     good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
-    has_stopped_instead = transfer.freeze_fault and changed.volumes and changed.volumes.may_stop
+    has_stopped_instead = transfer.freeze_fault and transfer.services and changed.volumes and changed.volumes.may_stop
     if transfer.is_active and transfer.due_s and has_stopped_instead:
         document = replace(document, unfrozen_due_s=transfer.due_s)
     has_just_succeeded = before and before.transfer.is_active and transfer.is_complete

@@ -282,7 +282,7 @@ def _with_saved_dumps(stored: StoredStackTransfer) -> StoredStackTransfer:
     dumps = stored.saved_dumps
     stored = _with(stored, dumps_only=bool(dumps))
     if not dumps:
-        return stored
+        return _warned(stored, "no data was saved") if stored.outcome is TransferState.SKIPPED else stored
     if stored.outcome is not TransferState.SKIPPED:
         return _warned(stored, saved_dumps_note(stored))
     stored = replace(stored, outcome=None, why_dumps_only=stored.transfer.error)

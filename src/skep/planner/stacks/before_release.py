@@ -14,6 +14,7 @@ from skep.model.backup_sets import restore_command
 from skep.model.durations import time_text
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.spec import WorkloadSpec
+from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision
 from skep.model.transfers import TransferState
 from skep.model.views import ServicePlanView
@@ -189,7 +190,13 @@ def unsaved_note(stack: str) -> str:
     )
 
 
-def settles_data(transfer: StackTransfer, rollback: Revision) -> bool:
-    """Whether a user has answered a rollback's notice: with a restore, or with a backup of the present data."""
-    is_asked = transfer.kind is not StackTransferKind.DRILL and not (transfer.due_s or transfer.release)
+def settles_data(transfer: StackTransfer, rollback: Revision, contents: StackContents) -> bool:
+    """Whether a user has answered a rollback's notice: with a restore, or with a backup of the present data.
+
+    A restore of some services counts only if the stack, which has these `contents`, has databases and it fills all.
+    """
+    databases = {service.options.dump_of for service in contents.services if service.options.is_dumped}
+    if transfer.selected and not (databases and databases <= {part.volume for part in transfer.parts}):
+        return False
+    is_asked = transfer.kind is not StackTransferKind.DRILL and transfer.is_by_hand
     return is_asked and transfer.state is TransferState.SUCCEEDED and transfer.created_s >= rollback.when_s
