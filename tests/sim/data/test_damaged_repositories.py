@@ -60,6 +60,7 @@ async def test_a_change_after_the_draft_is_read_before_the_first_write(shop):
     assert done.failed_step is TransferStep.READ_BACK
     assert done.saved_snapshot == ""
     assert "late" in shop.content(source).rows
+    await shop.do(BACKUP)
     assert shop.restic.repository.tagged("skep.draft") == []
 
 

@@ -26,6 +26,7 @@ CASES = [
     pytest.param(kind, step, fault, marks=() if (kind, step, fault) in QUICK else pytest.mark.slow)
     for kind in TransferKind
     for step in steps_of(kind)
+    if (kind, step) != (RESTORE, TransferStep.TIDY)  # a restore leaves its draft to the next backup
     for fault in FAULTS
     if kind is MOVE or fault != "source dies"  # the others have one node
 ]

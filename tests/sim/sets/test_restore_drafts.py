@@ -6,7 +6,7 @@ from tests.sim.sets.application import BACKUP, RESTORE, Application, with_applic
 
 
 @with_application
-async def test_the_next_backup_removes_the_drafts_that_a_lock_has_kept(app: Application) -> None:
+async def test_the_next_backup_removes_the_drafts_of_a_restore(app: Application) -> None:
     await app.open()
     await app.back_up_and_go_on()
     await app.sim.clock.sleep(60)

@@ -706,9 +706,7 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         return wait
     takes_lock = step in BACKUPS or step in ON_REPOSITORY
     if takes_lock and (conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created)):
-        # A restore that cannot end would block its own undo.
-        is_restore_over = step is TransferStep.TIDY and stored.transfer.kind is TransferKind.RESTORE
-        return Wait(conflict, STUCK_S if is_restore_over else math.inf)
+        return Wait(conflict)
     return _with_new_jobs(stored, pending[:1] if step in ON_REPOSITORY else pending)
 
 
@@ -729,7 +727,9 @@ def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Sto
         for item in items:
             stored = _with_item(stored, item.volume, fill="partial")
     takes_draft = saves_draft(stored) if step is TransferStep.SAVE else step in BACKUPS
-    leaves_drafts = takes_draft and not set_of(stored)  # retention removes the unused parts of a set
+    # Retention removes the unused parts of a set. A restore leaves its draft to the next backup: TIDY would make it
+    # wait for every lock, also for that of the node whose death it repairs.
+    leaves_drafts = takes_draft and not set_of(stored) and step is not TransferStep.FIRST_SAVE
     return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or leaves_drafts)
 
 
