@@ -52,6 +52,7 @@ def planned(
     asked: TransferRequest, *cargo: TransferItem, policy: BackupPolicy | None = None, **record: Any
 ) -> StoredTransfer:
     route = TransferRoute(cargo or (DATA,), *["" if asked.kind == "backup" else asked.node or "a"] * 2)
+    route = replace(route, items=tuple(plans.with_while(asked, route, policy)))
     records = {item.volume: replace(RECORD, **record) for item in route.items}
     return plans.new_transfer(plans.bare_transfer(asked, "prod", "offsite", 0), asked, route, policy, records)
 
