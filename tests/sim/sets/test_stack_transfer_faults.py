@@ -34,7 +34,9 @@ STEPS = {
     "backup": "queued dump save init volumes :first-backup :stop :backup :start seal clean",
     "live": "save :backup",
     "drill": "queued fetch load verify finish clean",
-    "restore": "queued fetch load verify finish volumes :read :first-save :stop :save :read-back :restore :pin :start clean",
+    "restore": (
+        "queued fetch load verify finish volumes :read :first-save :stop :save :read-back :restore :pin :start clean"
+    ),
     "rescue": "load :restore",
     "rebuild": "queued fetch :mark copy load verify finish :pin clean",
 }
