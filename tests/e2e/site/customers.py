@@ -6,8 +6,9 @@ import random
 import socket
 import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
@@ -21,9 +22,31 @@ REQUESTS_MAX = 10_000
 MARGIN_S = 10.0
 """Swarm takes a task out of its DNS before the port closes, and the task returns there only after a health check."""
 
-PORTS = {"proxy": 443, "db": 5432, "uploads": 8080}
-NEEDS = {"orders": {"proxy", "db"}, "uploads": {"proxy", "uploads"}}
-"""The services that each kind of request cannot do without. All but the proxy have one replica, tied to its host."""
+
+@dataclass(frozen=True)
+class Route:
+    """The way of one kind of request.
+
+    `stores` has the services that keep its data, with the host ports on which each may listen. They have one replica.
+    Only the IDs that are multiples of `every` are sent.
+    """
+
+    domain: str
+    stores: Mapping[str, Sequence[int]]
+    names_release: bool = True
+    every: int = 1
+
+    @property
+    def needs(self) -> dict[str, Sequence[int]]:
+        """The services that the request cannot do without, with their ports."""
+        return {"proxy": [443], **self.stores}
+
+
+SHOP_ROUTES = {
+    "uploads": Route(DOMAIN, {"uploads": [8080]}, names_release=False),
+    "orders": Route(DOMAIN, {"db": [5432]}),
+}
+"""The routes of `Site.deploy`, by their kinds. An order is a row, and every other kind is a file."""
 
 
 @dataclass(frozen=True)
@@ -46,9 +69,9 @@ class Outage:
     began_s: float
     ended_s: float
 
-    def explains(self, request: Request) -> bool:
+    def explains(self, request: Request, route: Route) -> bool:
         is_near = self.began_s - MARGIN_S <= request.ended_s and request.began_s <= self.ended_s + MARGIN_S
-        return is_near and self.service in NEEDS[request.kind]
+        return is_near and self.service in route.needs
 
 
 def upload(id: int) -> bytes:
@@ -57,10 +80,12 @@ def upload(id: int) -> bytes:
 
 @dataclass
 class Customers:
-    """With `uploads_first`, each order waits until the upload with its ID has ended."""
+    """With `uploads_first`, each order waits until the uploads with its ID have ended."""
 
     site: Site
+    routes: Mapping[str, Route] = field(default_factory=SHOP_ROUTES.copy)
     uploads_first: bool = False
+    first_id: int = 0
     sent: list[Future[Request]] = field(default_factory=list)
     outages: list[Outage] = field(default_factory=list)
     ended: threading.Event = field(default_factory=threading.Event)
@@ -75,11 +100,15 @@ class Customers:
 
     def stored(self) -> set[tuple[str, int]]:
         """The orders that the shop lists, and the uploads that have their right content."""
-        (status, rows), (files_status, files) = self.ask("GET", "orders"), self.ask("GET", "uploads")
-        assert (status, files_status) == (200, 200), (rows, files)
-        digests = {int(id): digest for digest, id in map(str.split, files.splitlines())}
-        whole = [id for id, digest in digests.items() if digest == hashlib.sha256(upload(id)).hexdigest()]
-        return {("orders", int(id)) for id in rows.split()} | {("uploads", id) for id in whole}
+        return {(kind, id) for kind in self.routes for id in self._stored_ids(kind)}
+
+    def _stored_ids(self, kind: str) -> list[int]:
+        status, listing = self.ask("GET", kind)
+        assert status == 200, listing
+        if kind == "orders":
+            return [int(id) for id in listing.split()]
+        digests = {int(id): digest for digest, id in map(str.split, listing.splitlines())}
+        return [id for id, digest in digests.items() if digest == hashlib.sha256(upload(id)).hexdigest()]
 
     def await_served(self, release: str) -> None:
         """Wait until a run of new requests has succeeded, all with this release."""
@@ -89,7 +118,9 @@ class Customers:
             eventually(lambda: len(self.sent) >= first + 16, True)
             return {(request.kind, request.status, request.answer) for request in self.requests(first)}
 
-        eventually(answers, {("orders", 200, release), ("uploads", 200, "")})
+        eventually(
+            answers, {(kind, 200, release if route.names_release else "") for kind, route in self.routes.items()}
+        )
 
     @contextmanager
     def expecting(self, *, down: set[str]) -> Iterator[None]:
@@ -100,51 +131,69 @@ class Customers:
         lost = [request for request in requests if request.status != 200]
         print(f"{len(lost)} of {len(requests)} requests were lost")
         assert {outage.service for outage in outages} == down, outages
-        unexplained = [request for request in lost if not any(outage.explains(request) for outage in outages)]
+        unexplained = [
+            request
+            for request in lost
+            if not any(outage.explains(request, self.routes[request.kind]) for outage in outages)
+        ]
         assert not unexplained, unexplained
 
     def ask(self, method: str, path: str, body: bytes | None = None) -> tuple[int, str]:
-        return self.site.internet.ask(DOMAIN, method, f"/cgi-bin/{path}", body)
+        kind = path.partition("?")[0]
+        return self.site.internet.ask(self.routes[kind].domain, method, f"/cgi-bin/{path}", body)
 
     def keep_sending(self) -> None:
         """At a steady rate, however long the answers take."""
-        with ThreadPoolExecutor(int(len(NEEDS) * ANSWER_S / PAUSE_S)) as threads:
-            for id in range(REQUESTS_MAX):
-                uploading = threads.submit(self._send, "uploads", id)
-                self.sent += [uploading, threads.submit(self._order, id, uploading)]
+        with ThreadPoolExecutor(int(len(self.routes) * ANSWER_S / PAUSE_S)) as threads:
+            for id in range(self.first_id, self.first_id + REQUESTS_MAX):
+                due = (kind for kind, route in self.routes.items() if id % route.every == 0)
+                uploading = [threads.submit(self._send, kind, id) for kind in due if kind != "orders"]
+                self.sent += [*uploading, threads.submit(self._order, id, uploading)]
                 if self.ended.wait(PAUSE_S):
                     return
 
-    def _order(self, id: int, uploading: Future[Request]) -> Request:
+    def _order(self, id: int, uploading: list[Future[Request]]) -> Request:
         if self.uploads_first:
-            uploading.result()
+            wait(uploading)
         return self._send("orders", id)
 
     def _send(self, kind: str, id: int) -> Request:
         began_s = time.monotonic()
-        status, answer = self.ask("POST", f"{kind}?{id}", upload(id) if kind == "uploads" else None)
+        status, answer = self.ask("POST", f"{kind}?{id}", None if kind == "orders" else upload(id))
         return Request(kind, id, began_s, time.monotonic(), status, answer)
 
-    def keep_probing(self, service: str) -> None:
+    def keep_probing(self, service: str, ports: Sequence[int]) -> None:
+        """Note each time that no host has the service. The host that had it last is asked first."""
+        addresses = deque(host.address for host in self.site.hosts)
         for _ in range(REQUESTS_MAX):
             began_s = time.monotonic()
-            if not any(self._listens(host.address, PORTS[service]) for host in self.site.hosts):
+            for _ in self.site.hosts:
+                if self._listens(addresses[0], ports):
+                    break
+                addresses.rotate()
+            else:
                 self.outages.append(Outage(service, began_s, time.monotonic()))
             if self.ended.wait(PAUSE_S):
                 return
 
-    def _listens(self, address: str, port: int) -> bool:
-        engine = self.site.laptop.network.engine
-        with engine.network(), suppress(OSError), socket.create_connection((address, port), 2):
-            return True
+    def _listens(self, address: str, ports: Sequence[int]) -> bool:
+        """Whether one of the ports is open. A host that is off is asked only once."""
+        with self.site.laptop.network.engine.network(), suppress(OSError):
+            for port in ports:
+                with suppress(ConnectionRefusedError), socket.create_connection((address, port), 2):
+                    return True
         return False
 
 
 @contextmanager
-def visiting(site: Site, *, uploads_first: bool = False) -> Iterator[Customers]:
-    customers = Customers(site, uploads_first)
-    with ThreadPoolExecutor(1 + len(PORTS)) as threads:
-        loops = [threads.submit(customers.keep_sending), *(threads.submit(customers.keep_probing, s) for s in PORTS)]
+def visiting(
+    site: Site, routes: Mapping[str, Route] = SHOP_ROUTES, *, uploads_first: bool = False, first_id: int = 0
+) -> Iterator[Customers]:
+    customers = Customers(site, routes, uploads_first, first_id)
+    needs = {service: ports for route in routes.values() for service, ports in route.needs.items()}
+    with ThreadPoolExecutor(1 + len(needs)) as threads:
+        loops = [threads.submit(customers.keep_probing, service, ports) for service, ports in needs.items()]
+        loops.append(threads.submit(customers.keep_sending))
         try:
             yield customers
         finally:

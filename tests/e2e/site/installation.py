@@ -23,7 +23,7 @@ from tests.engines.ssh_hosts import SshHost
 FILES = Path(__file__).with_name("files")
 DOMAIN = "shop.example.test"
 VOLUMES = ("shop_data", "shop_uploads")
-LASTING = ("proxy_traefik", "shop_web", "shop_uploads", "shop_db")
+LASTING = ("proxy_traefik", "shop_web", "shop_api", "shop_uploads", "shop_invoices", "shop_db", "shop_redis")
 NIGHTLY = f"0 {(datetime.now(UTC) + timedelta(hours=12)).hour} * * *"
 """Never due in a story, so that the last backup is known."""
 
@@ -58,8 +58,6 @@ class Site:
     front_host: SshHost
     spare_host: SshHost
     data_host: SshHost
-    has_sets: bool = False
-    """Whether the shop has the two lines `backup: offsite` and `database: postgres`."""
 
     @property
     def hosts(self) -> list[SshHost]:
@@ -69,18 +67,19 @@ class Site:
         """Let DNS lead to `front_host`, and visitors follow the working proxies."""
         self.internet.point(domain, self.front_host.address, self.spare_host.address, self.data_host.address)
 
-    def deploy(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True, exits: int = 0) -> str:
-        """Edit the shop's files, and install."""
-        self.edit(release, uploads_schedule=uploads_schedule, has_backups=has_backups)
+    def pin(self, volume: str) -> None:
+        """Choose `data_host` for a volume that does not exist yet."""
+        self.laptop.skep("volume", "pin", volume, self.data_host.name)
+
+    def deploy(self, release: str, *, exits: int = 0) -> str:
+        """Edit the files of a shop whose images come from the registry, and install."""
+        self.edit(release)
         return self.laptop.install(exits=exits)
 
-    def edit(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True) -> None:
-        parts = ("compose.yaml", "backups.yaml" if has_backups else "volumes.yaml")
-        shop = "".join((FILES / "shop" / part).read_text() for part in parts)
-        if self.has_sets:
-            shop = "x-skep: {backup: offsite}\n" + shop.replace("  db:\n", "  db:\n    x-skep: {database: postgres}\n")
+    def edit(self, release: str) -> None:
+        shop = "".join((FILES / "shop" / part).read_text() for part in ("compose.yaml", "backups.yaml"))
         self.laptop.write("stacks/shop/compose.yaml", shop)
-        variables = {"DOMAIN": DOMAIN, "RELEASE": release, "NIGHTLY": NIGHTLY, "UPLOADS_SCHEDULE": uploads_schedule}
+        variables = {"DOMAIN": DOMAIN, "RELEASE": release, "NIGHTLY": NIGHTLY}
         self.laptop.write("stacks/shop/.env", "".join(f"{name}={value}\n" for name, value in variables.items()))
 
     def containers(self) -> set[str]:
@@ -116,7 +115,7 @@ def installed_site(laptop: Laptop, host_count: int = 3) -> Iterator[Site]:
             site = Site(laptop, outside, *islice(cycle(laptop.hosts), 3))
             site.point(DOMAIN)
             for volume in VOLUMES:
-                laptop.skep("volume", "pin", volume, site.data_host.name)
+                site.pin(volume)
             laptop.write("stacks/shop/schema.sql", (FILES / "shop" / "schema.sql").read_text())
             laptop.write("stacks/shop/ca.pem", outside.root)
         yield site
@@ -127,6 +126,7 @@ def _shop_images(engine: HostEngine) -> Iterator[str]:
         *postgres.client_entries(),
         *(Entry(f"usr/bin/{name}", FILES / "app" / name) for name in ("serve", "sql", "report", "witness")),
         *(Entry(f"www/cgi-bin/{name}", FILES / "app" / name) for name in ("orders", "uploads", "name", "inner")),
+        Entry("www/cgi-bin/invoices", FILES / "app" / "uploads"),
     ]
     for release in (1, 2):
         settings = (f"ENV PATH={postgres.search_path()} RELEASE={release}", 'CMD ["serve"]')

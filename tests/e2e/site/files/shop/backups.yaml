@@ -2,4 +2,4 @@ volumes:
   data:
   uploads:
     x-skep:
-      backup: {to: offsite, schedule: "${UPLOADS_SCHEDULE}", keep: {daily: 7}, while: running}
+      backup: {to: offsite, schedule: "${NIGHTLY}", keep: {daily: 7}, while: running}

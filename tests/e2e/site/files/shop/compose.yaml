@@ -1,4 +1,4 @@
-# volumes.yaml or backups.yaml is appended to this file.
+# backups.yaml or sets.yaml adds the volumes to this file.
 # db and uploads publish a port only so that the test can see when they are down.
 # The health checks have many retries, so that a busy test machine gets no container replaced.
 x-server: &server

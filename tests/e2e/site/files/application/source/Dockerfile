@@ -1,0 +1,4 @@
+FROM example/framework:1
+COPY bin /usr/bin/
+COPY release /
+CMD ["serve"]

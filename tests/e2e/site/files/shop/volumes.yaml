@@ -1,3 +1,0 @@
-volumes:
-  data:
-  uploads: {x-skep: {backup: {while: running}}}
