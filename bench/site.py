@@ -11,10 +11,13 @@ from tests.engines.host import host_engine
 from bench.table import Row, told
 
 
-def main(description: str | None, measure: Callable[..., Sequence[Row]], rounds: int, **defaults: int) -> int:
+def main(
+    description: str | None, measure: Callable[..., Sequence[Row]], rounds: int, disk_size: str = "8g", **defaults: int
+) -> int:
     """Print the table of `measure`, and return the exit code. The commands' output goes to standard error.
 
     `measure` gets a laptop without hosts, the number of rounds, and the value of an option for each of `defaults`.
+    The hosts keep Docker's data in memory, or on this machine's disk if `disk_size` is empty.
     """
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("rounds", nargs="?", type=int, default=rounds)
@@ -24,7 +27,7 @@ def main(description: str | None, measure: Callable[..., Sequence[Row]], rounds:
     with (
         contextlib.redirect_stdout(sys.stderr),
         host_engine() as engine,
-        laptop(engine, disk_size="8g") as computer,
+        laptop(engine, disk_size) as computer,
         computer.explaining_failures(),
     ):
         rows = measure(computer, **vars(options))
