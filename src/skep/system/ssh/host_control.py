@@ -26,6 +26,8 @@ CALL_S = 60.0
 LOGIN_RETRY_WAIT_S = 5.0
 """How long a call waits for the next login to a host whose last login failed."""
 APT_LOCK_S = 600
+ELECTION_S = 20
+"""The managers of a Swarm elect a new leader 10 to 20 s after they have last heard from the old one."""
 PORT_S = 3
 """The time for a port to connect and to answer."""
 PORTS_AT_ONCE = 100
@@ -194,6 +196,16 @@ case $(state "$folder") in
 esac
 """
 
+# Has the Swarm's leader wait in its shutdown, after Docker has stopped, until the others have elected another. If it
+# returns sooner, it can lead again with outdated state, and proxies then send requests to containers that are gone.
+_AWAIT_ELECTION = f"""\
+roles=$(timeout 10 docker node ls --filter role=manager --format '{{{{.Self}}}} {{{{.ManagerStatus}}}}') || roles=
+if has_systemd && echo "$roles" | grep -qx 'true Leader' && [ "$(echo "$roles" | grep -c ' Reachable$')" -ge 2 ]; then
+    systemd-run --quiet --unit=skep-election --remain-after-exit --property=Before=docker.service \\
+        --property='ExecStop=/bin/sleep {ELECTION_S}' /bin/true || true
+fi
+"""
+
 # Reboots, unless the host has booted since `$boot` or is shutting down. Reports an earlier attempt that failed.
 _REBOOT = f"""\
 [ "$(cat /proc/sys/kernel/random/boot_id)" = "$boot" ] || exit 0
@@ -204,6 +216,7 @@ if [ "$code" != 0 ] && [ "$code" -le {SIGNALLED} ]; then
     rm -r {REBOOTS}/reboot
     exit 1
 fi
+{{ {_AWAIT_ELECTION}}} 2>/dev/null
 start {REBOOTS}/reboot 'sync; reboot'
 """
 
