@@ -194,9 +194,9 @@ def stack_transfers(found: Sequence[View]) -> Table:
 def _stack_transfer_row(transfer: View) -> tuple[str, ...]:
     has_succeeded = transfer["state"] == "succeeded"
     set_id = transfer["setId"] if has_succeeded or transfer["kind"] != "backup" else ""
-    scope = f"only {', '.join(transfer['selected'])}" if transfer.get("selected") else ""
+    scope = f"only the volumes of {', '.join(transfer['selected'])}" if transfer.get("selected") else ""
     proof = proof_text(transfer) if has_succeeded and transfer["proof"] else ""
-    return _transfer_row(transfer, set_id, "; ".join(filter(None, (scope, proof))))
+    return _transfer_row(transfer, set_id, scope or proof)
 
 
 def freeze_text(transfer: View) -> str:

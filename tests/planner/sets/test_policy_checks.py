@@ -131,7 +131,7 @@ def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
         "a drill tests the restore every Sunday at 05:00 UTC",
         "a drill downloads the whole backup. It needs disk space for a second copy of the data, and memory for a "
         "second st_db",
-        "the dump of db replaces volume st_data, whose other files, such as settings, are not saved",
+        "backups hold the dump of db in place of volume st_data, whose other files, such as settings, are not saved",
         "volume st_uploads is read while in use, so a file that changes may be saved half-written. If it holds a "
         "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then",
         "bind mount /srv is not in the stack's backup: it is a path on the node",

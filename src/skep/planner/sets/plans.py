@@ -188,7 +188,8 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
         if member.dumped_by in observed.stopped:
             yield f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump"
             continue
-        yield f"the dump of {name} replaces volume {member.volume}, whose other files, such as settings, are not saved"
+        unsaved = "whose other files, such as settings, are not saved"
+        yield f"the backup holds the dump of {name} in place of volume {member.volume}, {unsaved}"
         if not observed.is_up(member.dumped_by):
             yield f"it first waits until {name} runs and is healthy"
     if observed.is_deploying:
@@ -310,7 +311,7 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
 def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
     """What a restore does not bring back."""
     for item in (item for item in stored.items_by_volume.values() if item.is_dump):
-        yield f"volume {item.volume} is made anew from the dump, without any database, user or setting that this lacks"
+        yield f"volume {item.volume} is made anew from the dump, and loses each database, user or setting not in it"
     for name in (stack.services[part.service].name for part in stored.transfer.parts if part.recipe and part.service):
         yield f"the superuser of {name} keeps its present password, and all other users get theirs from the dump"
     yield from _outsiders(stack)

@@ -174,7 +174,7 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
     for member in members:
         if member.dumped_by:
             unsaved = "whose other files, such as settings, are not saved"
-            yield f"the dump of {member.dumped_by} replaces volume {member.volume}, {unsaved}"
+            yield f"backups hold the dump of {member.dumped_by} in place of volume {member.volume}, {unsaved}"
     yield from effects.file_notes
     yield from (
         f"{outsider.title} is not in the stack's backup: {outsider.reason.text}" for outsider in effects.data.outside
