@@ -14,6 +14,7 @@ from typing import Any, Literal, Union, get_args, get_origin
 import pytest
 import trustme
 
+from skep.model.defaults import DEFAULTS, Defaults
 from skep.model.json import JsonObject, RawJson
 from skep.model.maintenance import MaintenancePolicy, Work
 from skep.model.spec import (
@@ -54,6 +55,7 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
     ),
     RawJson: (b'{"b":1e3,"a":[null]}',),
     JsonObject: ({}, {"Privileged": True}),
+    Defaults: tuple(DEFAULTS.values()),  # stored by name, so no other values exist
 }
 
 BASES: Mapping[object, tuple[object, ...]] = {
@@ -101,7 +103,7 @@ def first(kind: Any) -> object:
 
 def paths(kind: Any) -> Iterator[tuple[str, ...]]:
     """The path of each field below a type, through nested dataclasses, tuples and unions."""
-    if is_dataclass(kind):
+    if is_dataclass(kind) and kind not in SAMPLES:
         for name, hint in field_types(kind).items():
             if name not in NOT_STORED:
                 yield from ((name, *rest) for rest in [*paths(hint)] or [()])
@@ -112,7 +114,7 @@ def paths(kind: Any) -> Iterator[tuple[str, ...]]:
 def samples(kind: Any, path: tuple[str, ...]) -> list[Any]:
     """Values of a type in which the field at `path` differs from its base and from its default."""
     origin, inner = get_origin(kind), get_args(kind)
-    if is_dataclass(kind):
+    if is_dataclass(kind) and kind not in SAMPLES:
         (field,) = [field for field in fields(kind) if field.name == path[0]]
         return [
             replace(base, **{field.name: value})
