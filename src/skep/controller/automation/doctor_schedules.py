@@ -49,7 +49,7 @@ class DoctorSchedules(Schedules):
         is_missed = isinstance(step, PassOver) and self._doctor.clock.wall_s() - step.due_s >= LATE_MAX_S
         if isinstance(step, Start) or is_missed:
             try:
-                await self._doctor.examine(name)
+                await self._doctor.examine(name, lists_gaps=False)
             except (NotFoundError, RefusedError) as error:
                 await self._note_no_swarm(name, str(error))
         if not isinstance(step, Cancel):

@@ -12,6 +12,7 @@ Read `registry.py` first: it answers "which manager of this cluster can I call n
 - `event_watch.py` turns the events of engines into wake-ups of the reconcile loop.
 - `service_pages.py` and `container_locations.py` keep the listings of large clusters cheap.
 - `join_tokens.py` rotates used tokens, and `quorum_recovery.py` recovers a Swarm from one manager.
+- `registry_lookups.py` asks image registries through the engines.
 - `machine_identity.py` computes the tags and hashes of a group's machines.
 
 Codes such as W35 or N9 name rules in `docs/internals/semantics.md`.

@@ -7,8 +7,9 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from skep.controller.clusters.registry_lookups import RegistryLookups
 from skep.controller.disks.gauge import DiskGauge
-from skep.controller.disks.sweeps import ImageSweeper, RegistryLookups, Site
+from skep.controller.disks.sweeps import ImageSweeper, Site
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import NO_SWARM
+from skep.controller.clusters.registry_lookups import RegistryLookups
 from skep.controller.clusters.topology import unplaced
 from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
@@ -13,11 +14,12 @@ from skep.controller.node_facts.session import ProbeSession, gather_findings
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.gaps import Gap
+from skep.model.gaps import Gap, GapKind
 from skep.model.spec import WorkloadSpec
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.domain_checks import domain_findings
+from skep.planner.doctor.lost_images import loss_of, pinned_images
 from skep.planner.doctor.mounts import mount_finding
 from skep.planner.doctor.network_checks import network_findings
 from skep.planner.doctor.node_checks import Context, Home, node_findings
@@ -37,6 +39,7 @@ class Doctor:
 
     `gaps` lists what would not come back after the loss of all hosts. A checkup shows those, but does not fail for
     them. `workloads` lists the declared workloads of a cluster. Only an installed server has `suggestions`.
+    `login_for` returns a client's registry login for an image, or None for the login of skep's host.
     """
 
     facts: NodeFacts
@@ -47,10 +50,14 @@ class Doctor:
     clock: Clock
     gaps: Callable[[str, SwarmData], Awaitable[tuple[Gap, ...]]]
     workloads: Callable[[str], Awaitable[Sequence[WorkloadSpec]]]
+    login_for: Callable[[str], str | None]
     suggestions: Callable[[], Awaitable[tuple[str, ...]]] | None = None
 
-    async def examine(self, cluster: str) -> Checkup:
-        """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
+    async def examine(self, cluster: str, *, lists_gaps: bool = True) -> Checkup:
+        """Make every check. With a schedule, this updates the problems, unless the Swarm is forming.
+
+        Only `lists_gaps` asks registries about the running images, which may count against a pull limit.
+        """
         await self._require_swarm(cluster)
         was_forming = await self.forming.is_forming(cluster)
         mounts = await self.mounts.look(cluster)
@@ -75,7 +82,18 @@ class Doctor:
         found.sort(key=lambda finding: ([*Check].index(finding.check), finding.network, finding.node, finding.node_id))
         passed = not any(finding.result.fails for finding in found)
         suggestions = await self.suggestions() if self.suggestions else ()
-        return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), await self.gaps(cluster, data), suggestions)
+        gaps = await self._gaps(cluster, data, workloads) if lists_gaps else ()
+        return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), gaps, suggestions)
+
+    async def _gaps(self, cluster: str, data: SwarmData, workloads: Sequence[WorkloadSpec]) -> tuple[Gap, ...]:
+        """The cluster's gaps, with the images that their registries have lost. The worst kinds come first."""
+        gaps = [*await self.gaps(cluster, data)]
+        registries = RegistryLookups(self.login_for)
+        async with self.facts.jobs.manager(cluster) as manager:
+            for image, services in pinned_images(data, {workload.name for workload in workloads}).items():
+                if loss := loss_of(image, services, await registries.ask(manager, image)):
+                    gaps.append(loss)
+        return tuple(sorted(gaps, key=lambda gap: [*GapKind].index(gap.kind)))
 
     async def _require_swarm(self, cluster: str) -> None:
         """Raise unless the cluster exists, is a Swarm, and has a manager that responds."""

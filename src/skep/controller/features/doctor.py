@@ -30,15 +30,24 @@ class DoctorFeature(Feature):
         forming = Forming(core.catalog, core.topology, core.observations, clock)
         gaps = backups.gaps
         suggestions = installation.servers.suggestions if installation else None
+        login_for = core.client_logins.for_image
         self.doctor = Doctor(
-            core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of, gaps.workloads, suggestions
+            core.node_facts,
+            core.mounts,
+            records,
+            forming,
+            core.pins,
+            clock,
+            gaps.of,
+            gaps.workloads,
+            login_for,
+            suggestions,
         )
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
         sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs, core.builds)
         gauge = DiskGauge(core.node_facts)
-        login_for = core.client_logins.for_image
         show = core.status.monitor.set_disks
         parts = DiskParts(
             sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor, show
