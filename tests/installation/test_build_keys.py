@@ -14,6 +14,7 @@ from skep.installation.stack_files import stack_reader
 from skep.model.build_record import decode_records, encode_records, image_of
 from skep.model.errors import InvalidError
 from skep.planner.backups.database_files import can_read
+from skep.planner.builds import Spread, plan_note
 from skep.specs.short_forms import image_fault
 from tests.cli.shell import run_skep
 from tests.installation.folders import make_folder
@@ -47,6 +48,11 @@ def test_the_stored_format_gives_the_image_without_a_context(secrets: Secrets) -
     write("builds.json", STORED)
     assert (container(read(secrets).stack)["Image"], read(secrets).stack.warnings) == (IMAGE, ())
     assert json.loads(encode_records(decode_records(STORED.encode()))) == json.loads(STORED)
+
+
+def test_a_first_plan_shows_no_placeholder_for_the_tag(secrets: Secrets) -> None:
+    [build] = read(secrets).stack.builds
+    assert plan_note(Spread("prod"), build.image) == "no node has build shop/web yet"
 
 
 @pytest.mark.parametrize("keys", [".", "{args: 5, unknown: [1]}", "[]"])

@@ -13,9 +13,6 @@ from skep.model.user_text import decode
 
 FORMAT = 1
 
-UNBUILT = "unbuilt"
-"""The tag of a service without a record. It is planned, and never deployed."""
-
 _PATTERNS = {
     "tag": r"\w[\w.-]{0,127}",
     "commit": r"(?:[0-9a-f]{40}|[0-9a-f]{64})?",

@@ -6,6 +6,9 @@ BUILD_PREFIX = "127.0.0.2:0/"
 It differs from `ALIAS_PREFIX`, because an alias stands for the image of a registry, and a build never does.
 """
 
+UNBUILT = "unbuilt"
+"""The tag of a service without a record. It is planned, and never deployed."""
+
 
 def is_build(image: str) -> bool:
     """Whether the image is a build of an installation."""
@@ -13,5 +16,10 @@ def is_build(image: str) -> bool:
 
 
 def readable(image: str) -> str:
-    """An image's name for people: `build shop/web:TAG` for a build, and any other name unchanged."""
-    return f"build {image.removeprefix(BUILD_PREFIX)}" if is_build(image) else image
+    """An image's name for people: `build shop/web:TAG` for a build, and any other name unchanged.
+
+    A service that has never been built has no tag to show.
+    """
+    if not is_build(image):
+        return image
+    return f"build {image.removeprefix(BUILD_PREFIX)}".removesuffix(f":{UNBUILT}")

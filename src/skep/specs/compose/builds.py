@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any
 
-from skep.model.build_record import UNBUILT, BuildRecord, image_of
+from skep.model.build_record import BuildRecord, image_of
+from skep.model.builds import UNBUILT
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE
 from skep.model.json import JsonObject
