@@ -59,7 +59,7 @@ def encode_records(records: Records) -> bytes:
 def decode_records(content: bytes) -> dict[str, BuildRecord]:
     """Read the file's content. Raises InvalidError if it is damaged, or of a newer format."""
     try:
-        document = json.loads(decode(content))
+        document = json.loads(decode(content), object_pairs_hook=_without_repeats)
     except (ValueError, RecursionError):
         raise _invalid(f"is not JSON. {_RESTORE}") from None
     match document:
@@ -68,6 +68,16 @@ def decode_records(content: bytes) -> dict[str, BuildRecord]:
         case {"format": int(), "builds": dict(builds)}:
             return {name: _record(name, fields) for name, fields in builds.items()}
     raise _invalid(f"is damaged. {_RESTORE}")
+
+
+def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """A JSON object. Raises InvalidError for a repeated key, of which `json` would take the last in silence."""
+    fields: dict[str, object] = {}
+    for key, value in pairs:
+        if key in fields:
+            raise _invalid(f"has {json.dumps(key)} twice, as after a merge that kept both sides. {_RESTORE}")
+        fields[key] = value
+    return fields
 
 
 def _record(name: str, fields: object) -> BuildRecord:
