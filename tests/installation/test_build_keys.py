@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ruamel.yaml import YAML
 
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.leaks import leak_warnings
@@ -40,7 +41,7 @@ def built(keys: str) -> str:
 
 
 def baked(secrets: Secrets) -> Any:
-    return json.loads(Bake(secrets.folder.path, read(secrets).stack.builds).file({}))
+    return YAML(typ="safe").load(Bake(secrets.folder.path, read(secrets).stack.builds).file({}))
 
 
 def test_the_stored_format_gives_the_image_without_a_context(secrets: Secrets) -> None:

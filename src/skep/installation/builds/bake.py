@@ -5,7 +5,7 @@ input, and runs in an empty directory.
 """
 
 import asyncio
-import json
+import io
 import os
 import re
 import subprocess
@@ -15,6 +15,11 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from ruamel.yaml import YAML
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString
+
+from skep.docker.connection import api_version
+from skep.docker.engine import DockerEngine
 from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
 
@@ -24,8 +29,18 @@ _ASKS_FOR_PRIVILEGES = (0, 17)
 _ASKS_FOR_FILES = (0, 19)
 """The versions of buildx from which bake takes `--allow`, and needs it also for SSH agents and for other folders."""
 
+_NEGOTIATED_API_MIN = (1, 44)
+"""Some versions of buildx, such as 0.32, use an older API of an Engine only if they are told to."""
+
 _BAKE = ("docker", "buildx", "bake", "--file", "-")
-_OTHER_ENGINES = ("DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "DOCKER_DEFAULT_PLATFORM")
+_OTHER_ENGINES = (
+    "DOCKER_API_VERSION",
+    "DOCKER_CONTEXT",
+    "DOCKER_TLS",
+    "DOCKER_TLS_VERIFY",
+    "DOCKER_CERT_PATH",
+    "DOCKER_DEFAULT_PLATFORM",
+)
 _NO_BUILDX = (
     "`docker buildx` does not run on this computer ({cause}). Install Docker's command line with its buildx plugin; "
     "no Engine needs to run here"
@@ -52,7 +67,9 @@ class Bake:
         done = self._call([*_BAKE, "--print", "--progress=quiet"], self.file({}))
         if done.returncode:
             self._version()
-            raise RefusedError(f"stack/{self._builds[0].stack}: bake refuses its `build` keys: {_text(done.stderr)}")
+            cause = _text(done.stderr).removeprefix("ERROR: failed to parse -: parsing yaml: ")
+            cause = cause.partition(", parsing hcl: ")[0]  # bake goes on to try its own format
+            raise RefusedError(f"stack/{self._builds[0].stack}: bake refuses its `build` keys: {cause}")
 
     def _version(self) -> tuple[int, int]:
         """The version of buildx. One that cannot be read counts as recent. Raises RefusedError without buildx."""
@@ -65,11 +82,11 @@ class Bake:
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
         """Build these services as these images, on the Engine at this socket. Bake prints its progress to stderr.
 
-        Raises RejectedError.
+        Raises RejectedError, or UnavailableError if the Engine does not respond.
         """
         targets = [service.replace(".", "_") for service in images]  # as bake names them
         options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
-        environment = {**self._environment(), "DOCKER_HOST": f"unix://{engine}"}
+        environment = {**self._environment(), **await _engine_variables(engine)}
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
             process = await asyncio.create_subprocess_exec(
@@ -84,13 +101,20 @@ class Bake:
             raise RejectedError(f"stack/{self._builds[0].stack}: the build failed. Its output is above")
 
     def file(self, images: Mapping[str, str]) -> bytes:
-        """The Compose file for bake. The services of `images` get those names."""
+        """The Compose file for bake. The services of `images` get those names.
+
+        The file must not be JSON. After an error in it, bake would read it in its own format, and find no target.
+        """
         services = {
             build.service: {"image": images.get(build.service, build.image), "build": self._keys(build)}
             for build in self._builds
         }
         secrets = {key: {"environment": variable} for key, variable in self._variables.items()}
-        return json.dumps(_literal({"name": "skep", "services": services, "secrets": secrets})).encode()
+        writer = YAML()
+        writer.width = sys.maxsize
+        content = io.BytesIO()
+        writer.dump(_literal({"name": "skep", "services": services, "secrets": secrets}), content)
+        return content.getvalue()
 
     def _keys(self, build: ServiceBuild) -> dict[str, Any]:
         """A build's keys, with absolute paths."""
@@ -145,13 +169,26 @@ class Bake:
                 raise RefusedError(_NO_BUILDX.format(cause=f"no answer in {CHECK_S:g} s")) from None
 
 
+async def _engine_variables(socket: Path) -> dict[str, str]:
+    """The variables that lead buildx to the Engine at this socket."""
+    variables = {"DOCKER_HOST": f"unix://{socket}"}
+    engine = DockerEngine(variables["DOCKER_HOST"])
+    try:
+        version = (await engine.info()).api_version
+    finally:
+        await engine.close()
+    if api_version(version) < _NEGOTIATED_API_MIN:
+        variables["DOCKER_API_VERSION"] = version
+    return variables
+
+
 def _literal(value: object) -> object:
-    """Escape each `$` in the values, whose variables have been replaced already."""
+    """Quote all text, and escape each `$` in the values, whose variables have been replaced already."""
     if isinstance(value, dict):
-        return {key: _literal(child) for key, child in value.items()}
+        return {DoubleQuotedScalarString(key): _literal(child) for key, child in value.items()}
     if isinstance(value, list):
         return [*map(_literal, value)]
-    return value.replace("$", "$$") if isinstance(value, str) else value
+    return DoubleQuotedScalarString(value.replace("$", "$$")) if isinstance(value, str) else value
 
 
 def _text(output: bytes) -> str:
