@@ -72,6 +72,7 @@ def test_a_service_with_an_image_is_never_built(secrets: Secrets, keys: str) -> 
         ("<<<<<<< HEAD", "builds.json: is not JSON"),
         (STORED.replace('"tag"', '"tag": "b2", "tag"'), 'has "tag" twice'),
         (STORED.replace('"shop/web"', '"shop/web": {}, "shop/web"'), 'has "shop/web" twice'),
+        (STORED.replace('"tag"', '"ignored": "dist", "tag"'), "is no list of paths"),
         ("[]", "is damaged"),
         ('{"format": 2}', "upgrade skep"),
         (STORED.replace("b1", "b1 --all"), "shop/web.tag: is missing or invalid"),

@@ -120,7 +120,7 @@ async def test_a_lost_build_keeps_its_tag_only_with_its_own_source(project: Proj
     first = project.record
     project.wipe()
     write(project.root / "shop/new.py", "")
-    with pytest.raises(RefusedError, match=f"Check out commit {first.commit}"):
+    with pytest.raises(RefusedError, match=r"changes: shop/new.py \(untracked\). Put them aside, or"):
         await project.install()
     assert "Warning: shop/web: no host has" in await project.install(needs_all=False)
     (project.root / "shop/new.py").unlink()
@@ -132,6 +132,65 @@ async def test_a_lost_build_keeps_its_tag_only_with_its_own_source(project: Proj
     write(project.dockerfile, "two")
     assert "may migrate the data" in await project.install(again=True)
     assert project.record.tag != first.tag
+
+
+async def test_a_lost_build_asks_for_its_commit_if_another_is_checked_out(project: Project) -> None:
+    project.wipe()
+    write(project.dockerfile, "two")
+    commit(project.root)
+    with pytest.raises(RefusedError, match=f"Check out commit {project.record.commit}"):
+        await project.install()
+    write(project.root / "shop/é.txt", "")
+    with pytest.raises(RefusedError, match=f"shop/é.txt .* and check out commit {project.record.commit}"):
+        await project.install()
+
+
+async def build_beside_ignored_files(project: Project, dockerfile: str, dockerignore: str = "") -> str:
+    keys = "{context: ../../../shop, additional_contexts: {ui: ../../../ui}}"
+    files = {
+        f"prod/{FILE}": f"services:\n  web: {{build: {keys}}}\n",
+        ".gitignore": "dist/\n*.jar\n",
+        "shop/Dockerfile": dockerfile,
+        "shop/.dockerignore": dockerignore,
+        **dict.fromkeys(("shop/dist/js/app.js", "shop/app.jar", "ui/dist/ui.js", "ui/ui.ts"), ""),
+    }
+    for name, text in files.items():
+        write(project.root / name, text)
+    git(project.root, "add", "--all")
+    git(project.root, "commit", "--message=Ignore the compiled files")
+    return await project.install(again=True)
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "dockerignore", "ignored"),
+    [
+        ("COPY . .", "", ("app.jar", "dist")),
+        ("COPY . .", "dist\n*.jar", ()),
+        ("COPY . .", "*\n!dist/js/app.js", ("dist",)),
+        ("COPY dist/js/*.js /", "", ("dist",)),
+        ("COPY ${NAME}.jar /", "", ("app.jar",)),
+        ("RUN --mount=type=bind,source=dist,target=/d make", "", ("dist",)),
+        ("RUN --mount=type=cache,target=/d make\nCOPY --from=first dist /", "", ()),
+        ("COPY --from=ui . /", "dist", ("../ui/dist",)),
+    ],
+)
+async def test_a_build_warns_of_the_ignored_files_that_it_takes(
+    project: Project, dockerfile: str, dockerignore: str, ignored: tuple[str, ...]
+) -> None:
+    plan = await build_beside_ignored_files(project, dockerfile, dockerignore)
+    assert project.record.ignored == ignored
+    assert (f"git ignores: {', '.join(ignored)}" in plan) == bool(ignored), plan
+
+
+async def test_a_build_with_ignored_files_is_repeated_with_a_warning(project: Project) -> None:
+    await build_beside_ignored_files(project, "COPY dist /")
+    await project.install()
+    assert "cannot tell whether the source of shop/web has changed" in project.last_line
+    project.wipe()
+    assert "may get other code. The build takes files that git ignores: dist." in await project.install()
+    project.wipe()
+    shutil.rmtree(project.root / "shop/dist")
+    assert "this checkout lacks them: dist." in await project.install()
 
 
 async def test_a_rebuild_without_the_record_takes_the_source_only_on_request(project: Project) -> None:

@@ -30,6 +30,7 @@ class BuildRecord:
     commit: that of the source, or empty if git does not have the source. dirty: the source differed from that commit.
     keys: a digest of the service's `build` keys, and of a Dockerfile outside of its context.
     builder: a host's address. time: in UTC, as ISO 8601.
+    ignored: paths that the build has taken although git ignores them. Stored only if there are any.
     """
 
     tag: str
@@ -38,6 +39,7 @@ class BuildRecord:
     keys: str
     builder: str
     time: str
+    ignored: tuple[str, ...] = ()
 
 
 Records = Mapping[str, BuildRecord]
@@ -53,6 +55,9 @@ def image_of(name: str, tag: str) -> str:
 def encode_records(records: Records) -> bytes:
     """The content of the file, with a line for each field, so that git can merge the builds of two services."""
     builds = {name: asdict(records[name]) for name in sorted(records)}
+    for fields in builds.values():
+        if not fields["ignored"]:
+            del fields["ignored"]
     return json.dumps({"format": FORMAT, "builds": builds}, indent=2).encode() + b"\n"
 
 
@@ -90,7 +95,10 @@ def _record(name: str, fields: object) -> BuildRecord:
         datetime.fromisoformat(fields["time"])
     except ValueError:
         raise _invalid(f"is no time. {_RESTORE}", f"{name}.time") from None
-    return BuildRecord(dirty=fields["dirty"], **{key: fields[key] for key in _PATTERNS})
+    ignored = fields.get("ignored", [])
+    if not isinstance(ignored, list) or not all(isinstance(path, str) for path in ignored):
+        raise _invalid(f"is no list of paths. {_RESTORE}", f"{name}.ignored")
+    return BuildRecord(dirty=fields["dirty"], ignored=tuple(ignored), **{key: fields[key] for key in _PATTERNS})
 
 
 def _invalid(message: str, path: str = "") -> InvalidError:

@@ -82,7 +82,7 @@ def test_a_bare_host_builds_releases_and_rebuilds(laptop: Laptop) -> None:
     record = (laptop.folder / "builds.json").read_text()
     laptop.wipe_hosts()
     laptop.write("../shop/later.py", "")
-    assert "Check out commit" in laptop.install("--restore", exits=1)
+    assert "later.py (untracked)" in laptop.install("--restore", exits=1)
     (laptop.network.home / "shop/later.py").unlink()
     laptop.install("--restore")
     assert container() and (laptop.folder / "builds.json").read_text() == record

@@ -22,6 +22,7 @@ from skep.model.durations import age_text, time_text
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.folder import BUILDS_FILE
 from skep.model.installation import HostState
+from skep.planner.explain.object_problems import listing
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.files import write_atomically
 
@@ -33,7 +34,7 @@ class Freshness(Enum):
     OTHER_KEYS = auto()
     OTHER_SOURCE = auto()
     UNKNOWN = auto()
-    """No commit has the build's source, or git does not have the present one."""
+    """No commit has all of the build's source, or git does not have the present one."""
 
     @property
     def is_outdated(self) -> bool:
@@ -102,6 +103,7 @@ class FolderBuilder:
             if record and is_lost and self._is_recorded_source(build, record, source):
                 self._due.append(_Due(build, Origin(record.commit), record))
                 lines.append(f"{build.name}: build {record.tag} again from {_described(record)}, since no host has it")
+                lines += _repeat_warnings(build, record, source.ignored())
             elif record is None and self._restores and not self._again:
                 refusals.append(
                     f"{build.name}: {BUILDS_FILE} records no build of it, and other code may migrate its data. "
@@ -153,14 +155,27 @@ class FolderBuilder:
             )
         if due.origin.dirty or not due.origin.commit:
             yield f"Warning: {build.name}: no commit has this source, so a rebuild of the site cannot repeat the build"
+        elif due.origin.ignored:
+            yield (
+                f"Warning: {build.name}: a fresh checkout cannot repeat the build, which takes files that git ignores: "
+                f"{listing([*due.origin.ignored])}. Commit them, or list them in .dockerignore"
+            )
 
     def _lost(self, build: ServiceBuild, record: BuildRecord) -> str:
         """Say why a build that no host has is not built again, and what helps."""
         place = self._place(build)
+        source = Source(self._folder.path, build)
         if record.dirty or not record.commit:
             cause = f"Its source was {_described(record)}. Put that source into {place}, and add --build"
         elif record.keys != self._keys(build):
             cause = "Its `build` keys or Dockerfile have changed. Put them back, or add --build to take the new ones"
+        elif changes := source.differences("HEAD"):
+            is_other_commit = changes != source.differences(record.commit)
+            then = f" and check out commit {record.commit}" if is_other_commit else ""
+            cause = (
+                f"The source in {place} has uncommitted changes: {listing(changes)}. "
+                f"Put them aside{then}, or add --build to take what is there"
+            )
         else:
             cause = (
                 f"Check out commit {record.commit} in {place}, without changes, or add --build to take what is there"
@@ -223,6 +238,7 @@ class FolderBuilder:
                 self._keys(build),
                 host.address,
                 time_text(now.timestamp()),
+                due.origin.ignored,
             )
             is_same = ids.get(build.image) == ids[images[build.name]]
             records[build.name] = await self._settle(host, due, new, is_same=is_same)
@@ -254,8 +270,10 @@ class FolderBuilder:
             "", f"{build.name}: built as {old.tag} again" if due.kept else f"{build.name}: unchanged"
         )
         was_repeatable = old.commit and not old.dirty and old.keys == new.keys
-        if due.kept or self._is_recorded_source(build, old, Source(self._folder.path, build)):
+        if due.kept:
             return old
+        if self._is_recorded_source(build, old, Source(self._folder.path, build)):
+            return replace(old, ignored=new.ignored)
         return old if was_repeatable and (new.dirty or not new.commit) else replace(new, tag=old.tag, time=old.time)
 
     def _save(self, records: Mapping[str, BuildRecord]) -> None:
@@ -279,9 +297,23 @@ def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], 
         return Freshness.OTHER_KEYS
     source = Source(folder.path, build)
     if source.equals(record.commit):
-        return Freshness.OTHER_SOURCE if record.dirty else Freshness.CURRENT
+        if record.dirty:
+            return Freshness.OTHER_SOURCE
+        return Freshness.UNKNOWN if record.ignored else Freshness.CURRENT
     is_comparable = record.commit and not record.dirty and source.origin().commit
     return Freshness.OTHER_SOURCE if is_comparable else Freshness.UNKNOWN
+
+
+def _repeat_warnings(build: ServiceBuild, record: BuildRecord, ignored: Sequence[str]) -> Iterator[str]:
+    """Warn if the commit alone does not decide the content of a repeated build. `ignored` is of the present source."""
+    risk = f"Warning: {build.name}: the tag {record.tag} may get other code"
+    if missing := [path for path in record.ignored if path not in ignored]:
+        yield (
+            f"{risk}. The lost build took files that git ignores, and this checkout lacks them: {listing(missing)}. "
+            "Create them first"
+        )
+    if ignored:
+        yield f"{risk}. The build takes files that git ignores: {listing([*ignored])}. Check that they fit the commit"
 
 
 def _age_line(build: ServiceBuild, record: BuildRecord, freshness: Freshness) -> str:

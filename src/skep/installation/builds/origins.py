@@ -7,17 +7,25 @@ from pathlib import Path
 from typing import Any
 
 from skep.installation.builds.bake import local_path
+from skep.installation.builds.contexts import CopiedFiles
 from skep.installation.checkout import git_output
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
 from skep.specs.compose.builds import ServiceBuild, is_path
 
+IGNORED_MAX = 20
+"""Keeps a record short if each folder of a source has a cache, such as `__pycache__`."""
+
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """The commit that is checked out, and whether the source differs from it. `commit` is empty outside of git."""
+    """The commit that is checked out, and whether the source differs from it. `commit` is empty outside of git.
+
+    ignored: the first paths that the build takes although git ignores them.
+    """
 
     commit: str = ""
     dirty: bool = False
+    ignored: tuple[str, ...] = ()
 
 
 class Source:
@@ -31,10 +39,11 @@ class Source:
         keys: Mapping[str, Any] = build.keys
         self._folder = folder
         self._context = local_path(folder, build.context) if is_path(build.context) else None
-        further = keys.get("additional_contexts", {}).values()
-        self._paths = [local_path(folder, path) for path in further if path and is_path(path)]
+        self._build = build
+        additional = keys.get("additional_contexts", {}).items()
+        self._paths = {name: local_path(folder, path) for name, path in additional if path and is_path(path)}
         if self._context:
-            self._paths.append(self._context)
+            self._paths[""] = self._context
         self._dockerfile = keys.get("dockerfile", "Dockerfile")
 
     def outer_dockerfile(self) -> bytes:
@@ -50,20 +59,44 @@ class Source:
         commit = (self._git("rev-parse", "--verify", "HEAD") or "").strip()
         if not commit or not self._git("ls-files", "--", "."):  # a repository further up may ignore the context
             return Origin()
-        return Origin(commit, dirty=not self.equals(commit))
+        return Origin(commit, dirty=not self.equals(commit), ignored=self.ignored()[:IGNORED_MAX])
 
     def equals(self, commit: str) -> bool:
         """Whether the files are those of this commit. False if git cannot tell, as for a path in another repository."""
+        return self.differences(commit) == []
+
+    def differences(self, commit: str) -> list[str] | None:
+        """The files that differ from this commit, for messages. None if git cannot tell."""
         top = self._git("rev-parse", "--show-toplevel")
         if not (commit and top):
-            return False
+            return None
         own = (self._folder.resolve() / name for name in (BUILDS_FILE, MARKER_FILE))
-        paths = [f":(literal){os.path.realpath(path)}" for path in self._paths]
+        paths = [f":(literal){os.path.realpath(path)}" for path in self._paths.values()]
         paths += [f":(literal,exclude){path}" for path in own if path.is_relative_to(top.removesuffix("\n"))]
-        changed = self._git("diff", "--name-only", commit, "--", *paths)
-        untracked = self._git("ls-files", "--others", "--exclude-standard", "--", *paths)
-        return changed == "" and untracked == ""
+        changed = self._git("diff", "--name-only", "--no-renames", "-z", commit, "--", *paths)
+        untracked = self._git("ls-files", "--others", "--exclude-standard", "--full-name", "-z", "--", *paths)
+        if changed is None or untracked is None:
+            return None
+        return [*_entries(changed), *(f"{path} (untracked)" for path in _entries(untracked))]
+
+    def ignored(self) -> tuple[str, ...]:
+        """The files and folders that the build takes although git ignores them, from the context, the top ones first."""
+        if self._context is None:
+            return ()
+        found = set()
+        for name, root in self._paths.items():
+            copied = CopiedFiles(self._context, self._build, (name, root), with_inputs=True)
+            listed = git_output(root, "ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z")
+            for path in _entries(listed or ""):
+                if any(copied.below(path)) if path.endswith("/") else copied.has(path):
+                    found.add(os.path.relpath(root / path, self._context))
+        return tuple(sorted(found, key=lambda path: (path.count("/"), path)))
 
     def _git(self, *arguments: str) -> str | None:
         """The output of git in the context, or None if it fails."""
         return git_output(self._context, *arguments) if self._context else None
+
+
+def _entries(output: str) -> list[str]:
+    """The paths that git has printed with `-z`."""
+    return output.split("\0")[:-1]

@@ -1,0 +1,104 @@
+"""Tells which files of a context a build takes, from its Dockerfile and its `.dockerignore`.
+
+The answer ignores stages and the values of variables, so it is good only for warnings.
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Sequence
+from functools import cache
+from pathlib import Path
+
+from skep.specs.compose.builds import ServiceBuild
+
+_COPY = re.compile(r"^[ \t]*(?:COPY|ADD)[ \t]+(.+)", re.IGNORECASE | re.MULTILINE)
+_WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+_MOUNT = re.compile(r"--mount=(\S+)")
+_VARIABLE = re.compile(r"\$(?:\w+|\{[^}]*\})")
+
+
+class CopiedFiles:
+    """The files that a build copies from its `context`. Paths are relative to the context.
+
+    additional: the name and the folder of an additional context, to look at that one instead.
+    with_inputs: also count the files that may only shape the image, such as those that a `RUN` mounts.
+    """
+
+    def __init__(
+        self,
+        context: Path,
+        build: ServiceBuild,
+        additional: tuple[str, Path] | None = None,
+        *,
+        with_inputs: bool = False,
+    ) -> None:
+        name, self._root = additional or ("", context)
+        dockerfile = context / str(build.keys.get("dockerfile", "Dockerfile"))
+        text = str(build.keys.get("dockerfile_inline", "")) or _text(dockerfile)
+        text = re.sub(r"\\[ \t]*\n", " ", text)
+        self._patterns = [*_copied(text, name)]
+        if with_inputs:
+            self._patterns = [_VARIABLE.sub("**", pattern) for pattern in (*self._patterns, *_mounted(text, name))]
+        self.ignore_file = Path(f"{dockerfile}.dockerignore")
+        if name or not self.ignore_file.is_file():
+            self.ignore_file = self._root / ".dockerignore"
+        lines = _text(self.ignore_file).splitlines()
+        self._rules = [line.strip() for line in lines if line.strip() and not line.startswith("#")]
+
+    def has(self, path: str) -> bool:
+        return any(_matches(pattern, path) for pattern in self._patterns) and not _is_ignored(path, self._rules)
+
+    def below(self, folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
+        """The copied files in a folder, at any depth, except in folders with the `skipped` names."""
+        for parent, folders, files in os.walk(self._root / folder) if self._patterns else ():
+            place = Path(parent).relative_to(self._root)
+            names = sorted(set(folders).difference(skipped))
+            folders[:] = [name for name in names if self._may_enter((place / name).as_posix())]
+            yield from filter(self.has, ((place / name).as_posix() for name in files))
+
+    def _may_enter(self, folder: str) -> bool:
+        return not _is_ignored(folder, self._rules) or any(rule.startswith(f"!{folder}/") for rule in self._rules)
+
+
+def _copied(dockerfile: str, context: str) -> Iterator[str]:
+    """The patterns that the Dockerfile copies from the context of this name. The main one has none."""
+    for arguments in _COPY.findall(dockerfile):
+        words = re.findall(r'[^\s",\[\]]+', arguments)
+        origin = next((word.removeprefix("--from=") for word in words if word.startswith("--from=")), "")
+        if origin == context:
+            yield from (word for word in words[:-1] if not word.startswith("--"))
+
+
+def _mounted(dockerfile: str, context: str) -> Iterator[str]:
+    """The paths that the Dockerfile mounts from the context of this name."""
+    for mount in _MOUNT.findall(dockerfile):
+        options = dict(re.findall(r"(\w+)=([^,]*)", mount))
+        if options.get("type", "bind") == "bind" and options.get("from", "") == context:
+            yield options.get("source", options.get("src", "."))
+
+
+def _is_ignored(path: str, rules: Sequence[str]) -> bool:
+    """Whether the last rule of a `.dockerignore` that matches the path excludes it."""
+    matching = [rule for rule in rules if _matches(rule.removeprefix("!"), path)]
+    return bool(matching) and not matching[-1].startswith("!")
+
+
+def _matches(pattern: str, path: str) -> bool:
+    """Whether a pattern names the path, or a folder above it."""
+    return bool(_expression(pattern).fullmatch(path))
+
+
+@cache
+def _expression(pattern: str) -> re.Pattern[str]:
+    pattern = posixpath.normpath(pattern.lstrip("/"))
+    pieces = re.split(r"(\*\*/?|\*|\?)", pattern)
+    expression = "".join(_WILDCARDS.get(piece, re.escape(piece)) for piece in pieces)
+    return re.compile(".*" if pattern == "." else f"{expression}(?:/.*)?")
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text("utf-8-sig", "replace")
+    except OSError:
+        return ""
