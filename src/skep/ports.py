@@ -289,6 +289,12 @@ class Engine(Protocol):
         ConflictError if a container or another image uses it, or its tags have changed. It then keeps its tags.
         """
 
+    async def build_cache_bytes(self) -> int:
+        """The size of the build cache that no image shares and no running build uses."""
+
+    async def prune_build_cache(self) -> int:
+        """Remove that part of the build cache. Returns the bytes freed."""
+
     async def import_image(self, image: str, tar: AsyncIterator[bytes], changes: Sequence[str]) -> str: ...
     async def image(self, image: str) -> Image | None:
         """A local image by `name:tag`, `name@sha256:…` or ID; None if the engine does not have it."""

@@ -40,3 +40,11 @@ def test_a_dry_run_says_that_nothing_was_changed(shell: Shell, front: FrontDoubl
     assert result.out.endswith("Nothing was changed.\n")
     result = shell.skep("cluster", "clean", "prod", "--dry-run", "-o", "json")
     assert json.loads(result.out) == as_json(CleaningView("prod", True, NODES[:2]))
+
+
+def test_the_build_cache_is_part_of_the_summary(shell: Shell, front: FrontDouble) -> None:
+    empty = node_view("node-2", "n2", [], "")
+    front.cleaned = (replace(NODES[0], build_cache_bytes=GIB), replace(empty, build_cache_bytes=None))
+    out = shell.skep("cluster", "clean", "prod", "--dry-run").out
+    assert ") and 1 GiB of build cache." in out
+    assert "node-2: would remove any unused build cache." in out

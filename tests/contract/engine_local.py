@@ -153,6 +153,13 @@ async def an_image_is_removed_whole_or_not_at_all(bed: Bed) -> None:
     assert EXAMPLE_IMAGE in await engine.image_ids()
 
 
+async def a_prune_empties_the_build_cache_and_removes_no_image(bed: Bed) -> None:
+    images = await bed.worker.image_ids()
+    assert await bed.worker.build_cache_bytes() == await bed.worker.prune_build_cache()
+    assert await bed.worker.build_cache_bytes() == 0
+    assert await bed.worker.image_ids() == images
+
+
 async def what_no_registry_gives_is_not_pulled(bed: Bed) -> None:
     assert not await bed.worker.pull_image("localhost:9/skep/is-not-there:1", timeout_s=5)
     for look_up in (bed.worker.resolve_digest, bed.worker.pin_image):
@@ -223,6 +230,7 @@ CHECKS: list[Check] = [
     a_build_is_copied_with_its_layers_and_never_looked_up,
     a_load_whose_source_breaks_off_leaves_no_image,
     an_image_is_removed_whole_or_not_at_all,
+    a_prune_empties_the_build_cache_and_removes_no_image,
     what_no_registry_gives_is_not_pulled,
     what_no_registry_gives_is_not_fetched,
     an_image_is_asked_for_by_name_or_id,

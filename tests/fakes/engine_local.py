@@ -241,6 +241,17 @@ class LocalCalls(Calls):
     async def images(self) -> Sequence[HeldImage]:
         return (await self._reach()).held_images()
 
+    async def build_cache_bytes(self) -> int:
+        return (await self._reach()).build_cache_bytes
+
+    async def prune_build_cache(self) -> int:
+        def prune(host: Host) -> int:
+            freed = host.build_cache_bytes
+            host.build_cache_bytes = 0
+            return freed
+
+        return await self._act("prune build cache", prune)
+
     async def remove_image(self, image: HeldImage) -> None:
         def remove(host: Host) -> None:
             if any(one.id == image.id and one.tags != image.tags for one in host.held_images()):

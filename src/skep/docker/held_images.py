@@ -1,4 +1,4 @@
-"""Lists an engine's images with their sizes, and removes one without force."""
+"""Lists an engine's images with their sizes, and removes one without force. Also measures and prunes its build cache."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -6,10 +6,13 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from skep.docker.connection import Connection
+from skep.docker.connection import Connection, Lane
 from skep.model.cleaning import HeldImage
 from skep.model.errors import ConflictError, NotFoundError, SkepError, UnavailableError
 from skep.model.swarm_errors import is_out_of_space
+
+PRUNE_TIMEOUT_S = 600.0
+"""The engine responds only once it has deleted all files, and a cache may have millions."""
 
 _KEEP_PARENTS = [("noprune", "1")]
 """By default, the engine also removes untagged parents, which may be local builds."""
@@ -41,6 +44,28 @@ class _Listed(_Names):
     shared_size: int = -1
 
 
+class _CacheRecord(Struct, rename="pascal"):
+    """A part of the build cache. A `shared` one is also a layer of an image."""
+
+    type: str = ""
+    size: int = 0
+    in_use: bool = False
+    shared: bool = False
+
+    @property
+    def is_prunable(self) -> bool:
+        """Whether a prune without `all` removes it."""
+        return not (self.in_use or self.shared or self.type in ("internal", "frontend"))
+
+
+class _DiskUsage(Struct, rename="pascal"):
+    build_cache: list[_CacheRecord] | None = None
+
+
+class _Pruned(Struct, rename="pascal"):
+    space_reclaimed: int = 0
+
+
 def _sorted(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted({name for name in names if "<none>" not in name}))
 
@@ -64,6 +89,19 @@ class HeldImageCalls:
             for item in listed
         }
         return list(by_id.values())
+
+    async def build_cache_bytes(self) -> int:
+        """Engine 20.10 ignores `type`, and also measures its volumes, which may exceed the time limit."""
+        query = [("type", "build-cache")]
+        usage = await self._http.read("measure the build cache", "system/df", _DiskUsage, query, lane=Lane.WAIT)
+        return sum(record.size for record in usage.build_cache or () if record.is_prunable)
+
+    async def prune_build_cache(self) -> int:
+        """The layers of the engine's images stay in the cache, since their removal would free nothing."""
+        pruned = await self._http.create(
+            "prune the build cache", "build/prune", _Pruned, body={}, timeout_s=PRUNE_TIMEOUT_S, lane=Lane.WAIT
+        )
+        return pruned.space_reclaimed
 
     async def remove_image(self, image: HeldImage) -> None:
         """Remove an image without force. Raises ConflictError if its tags have changed since it was listed.

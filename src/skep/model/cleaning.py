@@ -77,6 +77,7 @@ class NodeCleaningView:
     The removed images take between `freedMinBytes` and `freedMaxBytes`, because images share layers.
     `diskBefore` and `diskAfter` are null unless they were measured, and `diskError` says why a measurement failed.
     A dry run measures nothing: it has the last measurement, if any.
+    `buildCacheBytes` is the size of the removed build cache. In a dry run, it is null if the node does not tell.
     """
 
     node: str
@@ -89,6 +90,7 @@ class NodeCleaningView:
     disk_before: DiskUse | None = None
     disk_after: DiskUse | None = None
     disk_error: str = ""
+    build_cache_bytes: int | None = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from skep.model.alerts import Receiver, ReceiverKind
 from skep.model.cleaning import HeldImage, Keep, NodeCleaningView
 from skep.model.disks import DiskUse
 from skep.model.engine import StaticCluster, Volume
-from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.lookups import LookupFailure
 from skep.model.overview import ProblemView
 from skep.model.restic import HELPER_IMAGE
@@ -19,6 +19,7 @@ from skep.model.spec import Key, Kind
 from skep.model.views import Caller
 from skep.planner.alerts.text import title_of
 from skep.store.documents import spec_path
+from tests.fakes.engine_local import LocalCalls
 from tests.fakes.host import Host
 from tests.fakes.kernel import Faults
 from tests.fakes.probes import Condition
@@ -39,7 +40,7 @@ class Disk(Condition):
 
     @property
     def disk(self) -> DiskUse:  # type: ignore[override]
-        used = self.other + sum(one.size_bytes for one in self.host.held_images())
+        used = self.other + self.host.build_cache_bytes + sum(one.size_bytes for one in self.host.held_images())
         return DiskUse(100, used, 100 - used, 100, 100 - self.inodes)
 
 
@@ -390,3 +391,43 @@ def test_the_overview_has_a_disk_only_while_it_can_be_measured() -> None:
         assert await disk() is None
 
     on_site(body)
+
+
+# --- The build cache
+
+
+def test_the_command_prunes_the_build_cache_as_planned() -> None:
+    async def body(site: Site) -> None:
+        site.host.build_cache_bytes = 30
+        assert (await site.clean(dry_run=True)).build_cache_bytes == 30
+        done = await site.clean()
+        assert done.build_cache_bytes == 30
+        assert [disk and disk.used_bytes for disk in (done.disk_before, done.disk_after)] == [30, 0]
+
+    on_site(body, check_s=0)
+
+
+@pytest.mark.parametrize(("image", "cache", "left"), [(2, 82, 82), (20, 70, 70), (2, 88, 0)])
+def test_a_full_disk_loses_its_build_cache_only_if_images_free_too_little(image: int, cache: int, left: int) -> None:
+    async def body(site: Site) -> None:
+        site.pull("app:1", size=image)
+        site.host.build_cache_bytes = cache
+        assert await site.problems() == []
+        assert site.host.build_cache_bytes == left
+
+    on_site(body, automatic=True)
+
+
+def test_a_failed_prune_is_an_error_and_an_unknown_size_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def time_out(engine: LocalCalls) -> int:
+        raise UnavailableError("timed out")
+
+    async def body(site: Site) -> None:
+        plan = await site.clean(dry_run=True)
+        assert plan.build_cache_bytes is None
+        assert plan.error == ""
+        assert (await site.clean()).error == "timed out"
+
+    monkeypatch.setattr(LocalCalls, "build_cache_bytes", time_out)
+    monkeypatch.setattr(LocalCalls, "prune_build_cache", time_out)
+    on_site(body, check_s=0)

@@ -16,7 +16,7 @@ CLEAN_S = 3600.0
 
 
 def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None:
-    """Remove unused images from the nodes of a cluster.
+    """Remove unused images and build cache from all nodes.
 
     An image stays if a container, a service, a kept revision or skep itself needs it, or unless its registry confirms
     that it has it. A build that nothing needs stays for 7 days. Containers and volumes are never removed. Exits 1 if a
@@ -52,12 +52,12 @@ def _rows(node: View, dry_run: bool, now_s: float) -> Iterator[tuple[str, ...]]:
 
 
 def _summary(node: View, dry_run: bool) -> Iterator[str]:
-    removed = len(node["removed"])
+    removed = " and ".join(_removals(node))
     kept = node["kept"]
     verb = "would remove" if dry_run else "removed"
     unknown = sum(image["reason"] == "unknown" for image in kept)
     if removed:
-        yield f"{verb} {removed} of {_images(removed + len(kept))} ({_freed(node)})."
+        yield f"{verb} {removed}."
     elif not node["error"]:
         yield f"{verb} nothing." if unknown else "nothing to remove."
     if unknown:
@@ -66,6 +66,16 @@ def _summary(node: View, dry_run: bool) -> Iterator[str]:
         yield f"{'Then it failed' if removed else 'not cleaned'}: {node['error']}"
     else:
         yield from _disk(node)
+
+
+def _removals(node: View) -> Iterator[str]:
+    if count := len(node["removed"]):
+        yield f"{count} of {_images(count + len(node['kept']))} ({_freed(node)})"
+    cache_bytes = node.get("buildCacheBytes", 0)  # an older server prunes none
+    if cache_bytes is None:
+        yield "any unused build cache"
+    elif cache_bytes:
+        yield f"{size_text(cache_bytes)} of build cache"
 
 
 def _images(count: int) -> str:

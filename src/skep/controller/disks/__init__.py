@@ -1,4 +1,4 @@
-"""Measures the disks of nodes, and removes their unused images. `planner/disks/` makes the decisions.
+"""Measures the disks of nodes, and removes their unused images and build cache. `planner/disks/` decides.
 
 site: a place with a disk and images, which is a Swarm's node or a plain Engine.
 reading: one measurement of a site's disks, or the reason why there is none.

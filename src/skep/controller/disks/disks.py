@@ -81,7 +81,7 @@ class Disks:
     # --- Requests
 
     async def clean(self, cluster: str, caller: Caller, *, dry_run: bool = False) -> CleaningView:
-        """Remove all images that may go, however full the disks are. One node's failure does not stop the others."""
+        """Remove unused images and build cache, however full the disks are. One node's failure stops no other."""
         sites = await self._parts.sweeps.sites(cluster)
         registries = RegistryLookups(self._parts.login_for)
         await self._parts.sweeps.stored.all()  # an unreadable spec refuses the whole request
@@ -95,6 +95,7 @@ class Disks:
 
     async def _plan(self, registries: RegistryLookups, site: Site) -> NodeCleaningView:
         view = await self._sweep(site, registries, _never, dry_run=True)
+        view = await self._prune_cache(site, view, dry_run=True)
         return levels.with_disks(view, self._state(site).reading, None)
 
     # --- Cleaning
@@ -103,7 +104,8 @@ class Disks:
         """Sweep one node, measure it again, and announce the result.
 
         An automatic cleaning ends once the disk has enough room. It measures whenever it may have removed enough,
-        because the sizes of images overstate what a removal frees.
+        because the sizes of images overstate what a removal frees. The build cache goes last: without it, an
+        unchanged source gives a new image, and so a release.
         """
         before = self._state(site).reading
         unmeasured: list[int] = []  # the sizes of the images removed since the last measurement
@@ -122,11 +124,15 @@ class Disks:
         view = await self._sweep(site, registries, is_enough)
         if unmeasured:
             await self._measure([site])
+        if caller is not _AUTOMATIC or levels.excess_bytes(self._state(site).reading) is not None:
+            view = await self._prune_cache(site, view)
+        if view.build_cache_bytes:
+            await self._measure([site])
         state = self._state(site)
         view = levels.with_disks(view, before, state.reading)
         cleaned = Cleaned(view, self._clock.monotonic_s(), levels.percent_of(state.reading) or 0)
         self._states[site.cluster][site.id] = replace(state, cleaned=cleaned)
-        if view.removed:
+        if view.removed or view.build_cache_bytes:
             text = f"{levels.cleaned_text(view)}, {attribution(caller.who, caller.why)}"
             await self._parts.event_log.announce(f"cluster/{site.cluster}", "Cleaned", text)
         return view
@@ -153,6 +159,19 @@ class Disks:
         except SkepError as error:
             return node_view(site.name, site.id, seen, str(error))
         return node_view(site.name, site.id, seen, "")
+
+    async def _prune_cache(self, site: Site, view: NodeCleaningView, *, dry_run: bool = False) -> NodeCleaningView:
+        """Prune a node's build cache, unless its sweep has failed, and add the result to the sweep's `view`."""
+        if view.error:
+            return view
+        try:
+            engine = await self._parts.sweeps.engine(site)
+            size_bytes = await (engine.build_cache_bytes() if dry_run else engine.prune_build_cache())
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            return replace(view, build_cache_bytes=None) if dry_run else replace(view, error=str(error))
+        return replace(view, build_cache_bytes=size_bytes)
 
     # --- Measuring
 

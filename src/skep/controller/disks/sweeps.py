@@ -67,7 +67,7 @@ class ImageSweeper:
         self, site: Site, registries: RegistryLookups, *, dry_run: bool = False
     ) -> AsyncGenerator[ImageView]:
         """Yield each image, oldest first, once it is kept or removed. The caller may stop at any image."""
-        engine = await self._engine(site)
+        engine = await self.engine(site)
         held = images.oldest_first(await engine.images())
         read_needs = partial(self._needs, site, engine, held, dry_run=dry_run)
         needs = await read_needs()
@@ -90,7 +90,7 @@ class ImageSweeper:
                 reason_to_keep = await _remove(engine, image)
             yield images.image_view(image, reason_to_keep)
 
-    async def _engine(self, site: Site) -> Engine:
+    async def engine(self, site: Site) -> Engine:
         """The site's own engine. Raises RefusedError if a node's endpoint leads to another engine."""
         if site.node is None:
             return self.static.engine(site.cluster, site.id)

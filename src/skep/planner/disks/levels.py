@@ -106,13 +106,16 @@ def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | 
 
 
 def cleaned_text(view: NodeCleaningView) -> str:
-    """The event of a cleaning that has removed images."""
+    """The event of a cleaning that has removed images or build cache."""
     count = len(view.removed)
     before = view.disk_before
     after = view.disk_after
     level = f"; disk {before.percent}% -> {after.percent}%" if before and after else ""
     names = listing([image.name for image in view.removed])
-    return f"node {view.node}: removed {count} unused image{'' if count == 1 else 's'} ({names}){level}"
+    removed = [f"{count} unused image{'' if count == 1 else 's'} ({names})"] if count else []
+    if view.build_cache_bytes:
+        removed.append(f"{size_text(view.build_cache_bytes)} of build cache")
+    return f"node {view.node}: removed {' and '.join(removed)}{level}"
 
 
 # --- Problems
@@ -168,8 +171,8 @@ def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
         return replace(problem, cause=f"{problem.cause}, and cleaning has failed", error=last.view.error, advice=advice)
     unknown = [image.detail for image in last.view.kept if image.reason is Keep.UNKNOWN]
     advice = (
-        "Enlarge the disk, or free space on the node: `docker system df` there shows volumes, containers and the build "
-        "cache. A dry run shows why each image stays."
+        "Enlarge the disk, or free space on the node: `docker system df` there shows volumes and containers. "
+        "A dry run shows why each image stays."
     )
     return replace(
         problem,

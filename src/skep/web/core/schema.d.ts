@@ -537,6 +537,7 @@ export interface NodeCleaningView {
   diskBefore: DiskUse | null;
   diskAfter: DiskUse | null;
   diskError: string;
+  buildCacheBytes: number | null;
 }
 
 export interface NodeListView {
