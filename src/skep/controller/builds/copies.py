@@ -2,11 +2,13 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from weakref import WeakValueDictionary
 
+from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
@@ -64,6 +66,8 @@ class ClusterCopies:
         self._holdings: dict[str, Holding] = {}
         self._copies: dict[tuple[str, str], _Copy] = {}
         self._failures: dict[tuple[str, str], CopyFailure] = {}
+        self._tags: defaultdict[str, NodeTags] = defaultdict(NodeTags)
+        self._image_locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
         self._read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._read_slots = asyncio.Semaphore(READS_AT_ONCE)
         self._copy_slots = asyncio.Semaphore(COPIES_AT_ONCE)
@@ -110,7 +114,7 @@ class ClusterCopies:
                 return before
             began_s = self._clock.monotonic_s()
             try:
-                async with self._read_slots, asyncio.timeout(READ_S):
+                async with self._read_slots:
                     holding = Holding(node, await self._builds_of(node), read_s=began_s)
             except StaleTermError:
                 raise
@@ -121,10 +125,34 @@ class ClusterCopies:
             return holding
 
     async def _builds_of(self, node: Node) -> frozenset[str]:
-        engine = await self._engine_of(self._cluster, node)
-        if (await engine.info()).node_id != node.id:
-            raise RefusedError(f"{engine.endpoint} is not the engine of node {node.name}")
-        return frozenset(filter(is_build, await engine.image_ids()))
+        async with asyncio.timeout(READ_S):
+            engine = await self._engine_of(self._cluster, node)
+            if (await engine.info()).node_id != node.id:
+                raise RefusedError(f"{engine.endpoint} is not the engine of node {node.name}")
+            listed = {name: id for name, id in (await engine.image_ids()).items() if is_build(name)}
+        return frozenset([*listed, *await self._restore_tags(node, engine, listed)])
+
+    async def _restore_tags(self, node: Node, engine: Engine, listed: Mapping[str, str]) -> list[str]:
+        """Restore the tags that the node has lost, and return them. After a failure, the next reading tries again."""
+        tags = self._tags[node.id]
+        tags.ids |= {build: id for build, id in listed.items() if not self._is_streaming(node, build)}
+        restored: list[str] = []
+        try:
+            async with asyncio.timeout(READ_S):
+                await tags.restore(engine, listed, restored.append)
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:
+            log.warning("cannot restore the tags of builds", node=node.name, error=str(error) or "timed out")
+        for build in restored:
+            text = f"restored the tag of {readable(build)}, which node {node.name} had lost"
+            await self._event_log.announce(f"cluster/{self._cluster}", "BuildRetagged", text)
+        return restored
+
+    def _is_streaming(self, node: Node, build: str) -> bool:
+        """Whether the node is getting a copy that has not been checked yet."""
+        copy = self._copies.get((node.id, build))
+        return copy is not None and copy.stop is not None
 
     # --- Copying
 
@@ -178,23 +206,29 @@ class ClusterCopies:
             raise UnavailableError(holding.error)
         if build in holding.builds:
             return
-        copy = self._copies[node.id, build]
-        async with self._copy_slots:
-            source = self._source_of(node, build)
-            copy.source_id = source.id
-            engines = await self._engine_of(self._cluster, source), await self._engine_of(self._cluster, node)
-            try:
-                async with asyncio.timeout(None) as copy.stop:
-                    await copy_build(build, *engines)
-            except TimeoutError:
-                raise UnavailableError(f"node {source.name} or {node.name} went down during the copy") from None
-            finally:
-                copy.stop = None
+        source = self._source_of(node, build)
+        id = self._tags[source.id].ids.get(build, build)
+        # The tags of one image take turns, so that only the first one is streamed.
+        async with self._image_locks.setdefault((node.id, id), asyncio.Lock()), self._copy_slots:
+            source = self._source_of(node, build)  # the first choice may have gone down meanwhile
+            await self._copy(source, node, build)
         holding = await self._read(node, float("inf"))
         if build not in holding.builds:
             raise UnavailableError(holding.error or "the node has lost the build right after the copy")
         text = f"copied {readable(build)} from node {source.name} to node {node.name}"
         await self._event_log.announce(f"cluster/{self._cluster}", "BuildCopied", text)
+
+    async def _copy(self, source: Node, node: Node, build: str) -> None:
+        copy = self._copies[node.id, build]
+        copy.source_id = source.id
+        engines = await self._engine_of(self._cluster, source), await self._engine_of(self._cluster, node)
+        try:
+            async with asyncio.timeout(None) as copy.stop:
+                await copy_build(build, *engines)
+        except TimeoutError:
+            raise UnavailableError(f"node {source.name} or {node.name} went down during the copy") from None
+        finally:
+            copy.stop = None
 
     def _source_of(self, node: Node, build: str) -> Node:
         """Choose the node to copy from. Each attempt takes the next one, since the fault may be the source's."""
@@ -210,10 +244,14 @@ async def copy_build(build: str, source: Engine, target: Engine) -> None:
     """Stream a whole image from one engine into another, and check that it has arrived with the same layers.
 
     The two image stores give one image different IDs, so the layers are compared. A bad copy is removed.
+    A target that has the same ID as another build only gets the tag.
     """
     original = await source.image(build)
     if original is None:
         raise UnavailableError(f"{source.endpoint} does not have the build any more")
+    if any(is_build(name) and id == original.id for name, id in (await target.image_ids()).items()):
+        await target.tag_image(original.id, build)
+        return
     source_errors: list[SkepError] = []
 
     async def saved() -> AsyncIterator[bytes]:
