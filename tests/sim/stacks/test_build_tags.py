@@ -75,3 +75,14 @@ async def test_a_tag_that_cannot_be_restored_is_missing_until_it_can(site: Site)
         assert await site.states() == {ONE: BuildState.MISSING, WORKER: BuildState.READY}
     await site.sleep(70)
     assert site.holders(ONE) == site.hosts
+
+
+@story
+async def test_a_builders_temporary_tag_does_not_return(site: Site) -> None:
+    await site.release(ONE)
+    temporary = f"{ONE}-unchanged"
+    site.hosts[1].images[temporary] = ID
+    await site.sleep(70)
+    del site.hosts[1].images[temporary]
+    await site.sleep(70)
+    assert site.holders(temporary) == []

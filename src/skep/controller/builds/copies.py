@@ -66,6 +66,7 @@ class ClusterCopies:
         self._holdings: dict[str, Holding] = {}
         self._copies: dict[tuple[str, str], _Copy] = {}
         self._failures: dict[tuple[str, str], CopyFailure] = {}
+        self._ever_wanted: set[str] = set()
         self._tags: defaultdict[str, NodeTags] = defaultdict(NodeTags)
         self._image_locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
         self._read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -139,7 +140,7 @@ class ClusterCopies:
         restored: list[str] = []
         try:
             async with asyncio.timeout(READ_S):
-                await tags.restore(engine, listed, restored.append)
+                await tags.restore(engine, listed, self._ever_wanted, restored.append)
         except StaleTermError:
             raise
         except (SkepError, TimeoutError) as error:
@@ -158,6 +159,7 @@ class ClusterCopies:
 
     def start(self, wanted: Collection[str]) -> None:
         """Start the copies that are due, and forget the failures of those that nobody needs any more."""
+        self._ever_wanted.update(wanted)
         spread = self.spread()
         needed = [
             (holding.node, build)

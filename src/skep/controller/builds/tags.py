@@ -19,8 +19,13 @@ class NodeTags:
         self.ids: dict[str, str] = {}
         self._has_read_containers = False
 
-    async def restore(self, engine: Engine, listed: Collection[str], on_tagged: Callable[[str], None]) -> None:
-        """Tag each known build that is not `listed`. A build whose image is gone is forgotten."""
+    async def restore(
+        self, engine: Engine, listed: Collection[str], wanted: Collection[str], on_tagged: Callable[[str], None]
+    ) -> None:
+        """Tag the builds that are not `listed`, if they are `wanted` or have a container.
+
+        Other tags, such as a builder's temporary ones, were removed on purpose. An image that is gone is forgotten.
+        """
 
         async def tag(build: str) -> None:
             try:
@@ -30,7 +35,7 @@ class NodeTags:
             else:
                 on_tagged(build)
 
-        for build in sorted(self.ids.keys() - listed):
+        for build in sorted((self.ids.keys() - listed) & set(wanted)):
             await tag(build)
         if self._has_read_containers:
             return
