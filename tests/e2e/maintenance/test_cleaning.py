@@ -195,3 +195,21 @@ def test_a_tag_that_a_pull_would_not_bring_back_keeps_its_image(tmp_path: Path, 
         node.skep.engine.docker("pull", f"{APP}:{OLD}")
         assert node.outcome() == KEPT | dict.fromkeys(UNUSED) | dict.fromkeys((OLDEST, OLDER), "no-registry")
         assert node.tags() == sorted([*KEPT, OLDEST, OLDER])
+
+
+@pytest.mark.slow
+def test_a_checkup_lists_a_running_digest_that_its_registry_has_deleted(tmp_path: Path) -> None:
+    with small_node(tmp_path, "overlay2-swarm") as node:
+        engine = node.skep.engine
+
+        def is_lost() -> bool:
+            command = ["curl", "-sSf", "--unix-socket", str(node.skep.socket), "-X", "POST"]
+            checkup = json.loads(subprocess.check_output([*command, "http://localhost/v1/clusters/prod/doctor"]))
+            return any("running digest" in gap["detail"] for gap in checkup["gaps"])
+
+        assert not is_lost()
+        image = engine.docker("service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "web")
+        assert request(engine.pid, "DELETE", f"app/manifests/{image.partition('@')[2]}")
+        assert is_lost()
+        node.registry.close()
+        assert not is_lost()
