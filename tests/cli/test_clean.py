@@ -46,5 +46,5 @@ def test_the_build_cache_is_part_of_the_summary(shell: Shell, front: FrontDouble
     empty = node_view("node-2", "n2", [], "")
     front.cleaned = (replace(NODES[0], build_cache_bytes=GIB), replace(empty, build_cache_bytes=None))
     out = shell.skep("cluster", "clean", "prod", "--dry-run").out
-    assert ") and 1 GiB of build cache." in out
+    assert ") and 1GiB of build cache." in out
     assert "node-2: would remove any unused build cache." in out

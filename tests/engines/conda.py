@@ -34,7 +34,7 @@ def program(name: str, version: str = "") -> Path:
         shutil.copy(folder / "env/bin" / name, folder)
         shutil.rmtree(folder / "env")
 
-    return cached(f"{version}{name}", package, fetch) / name
+    return cached(name, package, fetch) / name
 
 
 def with_program(entries: Sequence[Entry], name: str) -> list[Entry]:

@@ -1,4 +1,4 @@
-"""Lists an engine's images with their sizes, and removes one without force. Also measures and prunes its build cache."""
+"""Lists an engine's images with their sizes, and removes one without force. Also prunes its build cache."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

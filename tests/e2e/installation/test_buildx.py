@@ -55,6 +55,7 @@ async def test_any_text_reaches_the_image(
     bake = bake_of(context, {"args": {"TEXT": text}, "labels": {**labels}, "pull": False}, "web")
     bake.check()
     await bake.run(Path(host_engine.endpoint.removeprefix("unix://")), {"web": "baked:1"})
+    monkeypatch.delenv("DOCKER_API_VERSION")
     [image] = json.loads(host_engine.docker("inspect", "baked:1"))
     host_engine.docker("rmi", "baked:1")
     assert image["Config"]["Labels"] == {**labels, "text": text}

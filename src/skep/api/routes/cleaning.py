@@ -33,7 +33,7 @@ def cleaning_router(disks: Disks) -> APIRouter:
         responses=problems(404, 409, 415, 502),
     )
     async def clean(name: ClusterName, request: Request, body: CleanBody | None = None) -> CleaningView:
-        """Remove unused build cache, old builds, and unused images that a registry has. A failed node has an `error`."""
+        """Remove unused build cache, old builds, and images that a registry has. A failed node has an `error`."""
         body = body or CleanBody()
         return await disks.clean(name, Caller(who(request), body.why), dry_run=body.dry_run)
 

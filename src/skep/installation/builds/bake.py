@@ -20,7 +20,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from skep.docker.connection import api_version
 from skep.docker.engine import DockerEngine
-from skep.model.errors import RefusedError, RejectedError, shortened
+from skep.model.errors import RefusedError, RejectedError, SkepError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
 
 CHECK_S = 60.0
@@ -82,7 +82,7 @@ class Bake:
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
         """Build these services as these images, on the Engine at this socket. Bake prints its progress to stderr.
 
-        Raises RejectedError, or UnavailableError if the Engine does not respond.
+        Raises RejectedError.
         """
         targets = [service.replace(".", "_") for service in images]  # as bake names them
         options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
@@ -175,6 +175,8 @@ async def _engine_variables(socket: Path) -> dict[str, str]:
     engine = DockerEngine(variables["DOCKER_HOST"])
     try:
         version = (await engine.info()).api_version
+    except SkepError:
+        return variables  # bake reports an Engine that it cannot use
     finally:
         await engine.close()
     if api_version(version) < _NEGOTIATED_API_MIN:

@@ -80,7 +80,7 @@ class Source:
         return [*_entries(changed), *(f"{path} (untracked)" for path in _entries(untracked))]
 
     def ignored(self) -> tuple[str, ...]:
-        """The files and folders that the build takes although git ignores them, from the context, the top ones first."""
+        """The paths that the build takes although git ignores them, relative to the context, the top ones first."""
         if self._context is None:
             return ()
         found = set()
