@@ -8,20 +8,21 @@ import asyncio
 import io
 import os
 import re
+import socket
 import subprocess
 import sys
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from ruamel.yaml import YAML
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
-from skep.docker.connection import api_version
-from skep.docker.engine import DockerEngine
-from skep.model.errors import RefusedError, RejectedError, SkepError, shortened
+from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
+from skep.system.blocking_http import Request, ResponseError, exchange
 
 CHECK_S = 60.0
 
@@ -86,7 +87,8 @@ class Bake:
         """
         targets = [service.replace(".", "_") for service in images]  # as bake names them
         options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
-        environment = {**self._environment(), **await _engine_variables(engine)}
+        variables = await asyncio.to_thread(_engine_variables, engine)  # this loop serves the socket
+        environment = {**self._environment(), **variables}
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
             process = await asyncio.create_subprocess_exec(
@@ -169,18 +171,16 @@ class Bake:
                 raise RefusedError(_NO_BUILDX.format(cause=f"no answer in {CHECK_S:g} s")) from None
 
 
-async def _engine_variables(socket: Path) -> dict[str, str]:
-    """The variables that lead buildx to the Engine at this socket."""
-    variables = {"DOCKER_HOST": f"unix://{socket}"}
-    engine = DockerEngine(variables["DOCKER_HOST"])
-    try:
-        version = (await engine.info()).api_version
-    except SkepError:
-        return variables  # bake reports an Engine that it cannot use
-    finally:
-        await engine.close()
-    if api_version(version) < _NEGOTIATED_API_MIN:
-        variables["DOCKER_API_VERSION"] = version
+def _engine_variables(engine: Path) -> dict[str, str]:
+    """The variables that lead buildx to the Engine at this socket. Bake itself reports one that does not respond."""
+    variables = {"DOCKER_HOST": f"unix://{engine}"}
+    with suppress(OSError, ResponseError, ValueError), socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(CHECK_S)
+        connection.connect(str(engine))
+        response = exchange(connection, Request("GET", "/_ping", {"Host": "docker"}))
+        version = response.headers.get("api-version", "")
+        if tuple(map(int, version.split("."))) < _NEGOTIATED_API_MIN:
+            variables["DOCKER_API_VERSION"] = version
     return variables
 
 

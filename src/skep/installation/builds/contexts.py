@@ -75,7 +75,7 @@ def _mounted(dockerfile: str, context: str) -> Iterator[str]:
     for mount in _MOUNT.findall(dockerfile):
         options = dict(re.findall(r"(\w+)=([^,]*)", mount))
         if options.get("type", "bind") == "bind" and options.get("from", "") == context:
-            yield options.get("source", options.get("src", "."))
+            yield options.get("source") or options.get("src") or "."
 
 
 def _is_ignored(path: str, rules: Sequence[str]) -> bool:
