@@ -40,11 +40,14 @@ services:
     command:
       - --entryPoints.web.address=:80
       - --entryPoints.web.http.redirections.entryPoint.to=websecure
+      - --entryPoints.web.http.redirections.entryPoint.priority=1000000
       - --entryPoints.web.allowACMEByPass=true
+      - --entryPoints.web.transport.lifeCycle.requestAcceptGraceTimeout=5s
       - --entryPoints.websecure.address=:443
       - --entryPoints.websecure.asDefault=true
       - --entryPoints.websecure.http.tls.certResolver=letsencrypt
       - --entryPoints.websecure.transport.respondingTimeouts.readTimeout=1h  # the longest upload; the default is 60s
+      - --entryPoints.websecure.transport.lifeCycle.requestAcceptGraceTimeout=5s
       - --entryPoints.challenges.address=:8081
       - {email_flag}
       - --certificatesResolvers.letsencrypt.acme.storage=/certificates/acme.json
@@ -55,7 +58,9 @@ services:
       - --providers.swarm.exposedByDefault=false
       - --providers.swarm.network=proxy
       - --providers.swarm.refreshSeconds=1  # with the default of 15, releases lose requests
+      - --ping.manualRouting=true
       - --global.checkNewVersion=false
+    stop_grace_period: 15s
     ports:  # in host mode, applications see their visitors' IPv4 addresses
       - {{target: 80, published: 80, mode: host}}
       - {{target: 443, published: 443, mode: host}}
@@ -80,6 +85,11 @@ services:
         traefik.http.middlewares.next-proxy.retry.attempts: "30"
         traefik.http.middlewares.next-proxy.retry.status: "404"
         traefik.http.services.challenges.loadbalancer.server.port: "8081"
+        # A stopping proxy serves for 5s more, and answers 503 here, so that a balancer can leave it in time
+        traefik.http.routers.proxy-ready.entryPoints: web
+        traefik.http.routers.proxy-ready.rule: Path(`/.proxy-ready`)
+        traefik.http.routers.proxy-ready.priority: "1000001"  # above the redirection
+        traefik.http.routers.proxy-ready.service: ping@internal
 
 networks:
   proxy:

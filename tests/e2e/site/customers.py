@@ -17,6 +17,7 @@ from tests.e2e.site.internet import ANSWER_S
 from tests.e2e.waiting import eventually
 
 PAUSE_S = 0.25
+BALANCER_CHECK_S = 1.0
 REQUESTS_MAX = 10_000
 """Of each kind. That is 40 minutes, and more than the limit of a test."""
 MARGIN_S = 10.0
@@ -162,6 +163,12 @@ class Customers:
         status, answer = self.ask("POST", f"{kind}?{id}", None if kind == "orders" else upload(id))
         return Request(kind, id, began_s, time.monotonic(), status, answer)
 
+    def keep_balancing(self) -> None:
+        for _ in range(REQUESTS_MAX):
+            self.site.internet.leave_stopping_proxies()
+            if self.ended.wait(BALANCER_CHECK_S):
+                return
+
     def keep_probing(self, service: str, ports: Sequence[int]) -> None:
         """Note each time that no host has the service. The host that had it last is asked first."""
         addresses = deque(host.address for host in self.site.hosts)
@@ -191,9 +198,9 @@ def visiting(
 ) -> Iterator[Customers]:
     customers = Customers(site, routes, uploads_first, first_id)
     needs = {service: ports for route in routes.values() for service, ports in route.needs.items()}
-    with ThreadPoolExecutor(1 + len(needs)) as threads:
+    with ThreadPoolExecutor(2 + len(needs)) as threads:
         loops = [threads.submit(customers.keep_probing, service, ports) for service, ports in needs.items()]
-        loops.append(threads.submit(customers.keep_sending))
+        loops += [threads.submit(customers.keep_sending), threads.submit(customers.keep_balancing)]
         try:
             yield customers
         finally:

@@ -39,7 +39,7 @@ class Internet:
     root: str
     """The only authority that browsers trust, as PEM."""
     addresses: dict[str, list[str]] = field(default_factory=dict)
-    """Where visitors reach each name. They stay with the first address until it fails, as a floating address does."""
+    """Where visitors reach each name. They stay with the first address until it fails, or its proxy is stopping."""
 
     @cached_property
     def _browser(self) -> ssl.SSLContext:
@@ -58,6 +58,21 @@ class Internet:
         """Set a DNS record. Only visitors know the `spare` addresses."""
         self.addresses[name] = [address, *spare]
         self.network.engine.set_address(name, address)
+
+    def leave_stopping_proxies(self) -> None:
+        """Do one round of the check that the guide gives to balancers."""
+        for address in {addresses[0] for addresses in self.addresses.values()}:
+            if self._is_stopping(address):
+                for name, addresses in self.addresses.items():
+                    if addresses[0] == address:
+                        self.addresses[name] = [*addresses[1:], address]
+
+    def _is_stopping(self, address: str) -> bool:
+        connection = http.client.HTTPConnection(address, timeout=CONNECT_S)
+        with self.network.engine.network(), closing(connection), suppress(OSError, http.client.HTTPException):
+            connection.request("GET", "/.proxy-ready")
+            return connection.getresponse().status == 503
+        return False
 
     def _connect(self, name: str, limit_s: float) -> socket.socket:
         addresses = self.addresses[name]
