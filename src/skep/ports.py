@@ -263,6 +263,12 @@ class Engine(Protocol):
     async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         """Kill and remove a container, by default with its anonymous volumes. Succeeds if it is missing."""
 
+    async def put_files(self, container: str, folder: str, tar: AsyncIterator[bytes]) -> None:
+        """Unpack a tar stream into a folder of a container, which need not run."""
+
+    def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
+        """The content of a container's folder, as a tar stream."""
+
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str: ...
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> None: ...
     async def volumes(self, labels: Mapping[str, str]) -> Sequence[Volume]: ...

@@ -161,3 +161,10 @@ def test_the_status_and_the_wait_show_warnings(shell: Shell, front: FrontDouble,
     front.source.states = deque([replace(SYNCED, stacks=stacks)])
     result = shell.skep("source", *words)
     assert (result.code, result.out.splitlines()[-1]) == (0, "Warning: compose.yaml:7: a pipe hides failures")
+
+
+def test_a_resume_names_the_releases_that_it_starts(shell: Shell, front: FrontDouble) -> None:
+    front.source.states = deque([PAUSED, SYNCING])
+    front.source.planned = SourcePlanView("main", NEW, (SourceStackPlan("shop", SyncAction.DEPLOY),))
+    assert shell.skep("source", "resume").out.startswith("stack/shop: releasing commit b2b2b2b2")
+    assert [action for action, _ in front.source.calls] == ["plan", "resume"]

@@ -113,6 +113,20 @@ async def a_build_is_copied_with_its_layers_and_never_looked_up(bed: Bed) -> Non
     assert build not in await bed.worker.image_ids()
 
 
+async def an_image_passes_through_the_volume_of_a_container_that_never_ran(bed: Bed) -> None:
+    build, scratch = f"{BUILD_PREFIX}shop/{name()}:1", name()
+    id = await bed.manager.import_image(build, parts(empty_tar()), ["LABEL build=3"])
+    mounts = [{"Type": "volume", "Source": scratch, "Target": "/scratch"}]
+    await bed.worker.create_container(scratch, body("n", HostConfig={"Mounts": mounts}))
+    await bed.worker.put_files(scratch, "/scratch", bed.manager.save_images([build]))
+    await bed.worker.load_images(bed.worker.get_files(scratch, "/scratch"))
+    assert (await bed.worker.image_ids())[build] == id
+    await bed.worker.remove_container(scratch)
+    await bed.worker.remove_volume(scratch)
+    with pytest.raises(NotFoundError):
+        await anext(bed.worker.get_files(scratch, "/scratch"))
+
+
 async def a_load_whose_source_breaks_off_leaves_no_image(bed: Bed) -> None:
     build = f"{BUILD_PREFIX}shop/{name()}:1"
     await bed.manager.import_image(build, parts(empty_tar()), ["LABEL build=2"])
@@ -228,6 +242,7 @@ CHECKS: list[Check] = [
     a_new_container_joins_a_further_network,
     images_travel_from_engine_to_engine,
     a_build_is_copied_with_its_layers_and_never_looked_up,
+    an_image_passes_through_the_volume_of_a_container_that_never_ran,
     a_load_whose_source_breaks_off_leaves_no_image,
     an_image_is_removed_whole_or_not_at_all,
     a_prune_empties_the_build_cache_and_removes_no_image,

@@ -6,6 +6,7 @@ It has no way out and serves only what a test publishes. A machine needs `NAME` 
 import contextlib
 import gzip
 import json
+import shutil
 import ssl
 import subprocess
 import sys
@@ -49,6 +50,10 @@ class Hub:
             file = self.folder / "v2" / (name if "/" in name else f"library/{name}") / path
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(data)
+
+    def delete(self, name: str) -> None:
+        """Remove all images of `owner/name`."""
+        shutil.rmtree(self.folder / "v2" / name)
 
     def _read(self, image: str) -> tuple[bytes, list[bytes]]:
         saved = self.folder / "saved.tar"

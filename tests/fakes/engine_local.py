@@ -173,6 +173,21 @@ class LocalCalls(Calls):
         host.emit("container", "destroy", found.shown.id, name=found.shown.name, **found.shown.labels)
         self._kernel.changed(f"container {found.shown.name} removed from {host.name}", by_us=True)
 
+    async def put_files(self, container: str, folder: str, tar: AsyncIterator[bytes]) -> None:
+        """The folder must be a volume. Each line of the archive becomes a row there."""
+        lines = b"".join([part async for part in tar]).decode().splitlines(keepends=True)
+
+        def unpack(host: Host) -> None:
+            for line in lines:
+                self._kernel.restic.write(host, _volume_at(host, container, folder), line)
+
+        await self._act("copy files", unpack)
+
+    async def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
+        host = await self._reach()
+        for line in self._kernel.restic.content(host, _volume_at(host, container, folder)).rows:
+            yield line.encode()
+
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:
         _found(await self._reach(), container)
         return ""
@@ -198,7 +213,13 @@ class LocalCalls(Calls):
         return [volume for volume in host.volumes.values() if carries(volume.labels, labels)]
 
     async def remove_volume(self, name: str) -> None:
-        await self._act("remove volume", lambda host: host.volumes.pop(name, None))
+        def remove(host: Host) -> None:
+            tasks = host.swarm.services.running_on(host.node_id) if host.swarm else []
+            if any(value_at(mount, "Source") == name for _, task in tasks for mount in list_at(task, "Mounts")):
+                raise ConflictError(f"remove {name}: volume is in use")
+            host.volumes.pop(name, None)
+
+        await self._act("remove volume", remove)
 
     async def networks(self) -> Sequence[Network]:
         host = await self._reach()
@@ -330,6 +351,11 @@ def _found(host: Host, container: str) -> FakeContainer:
         if container in (found.shown.id, found.shown.name):
             return found
     raise NotFoundError(f"No such container: {container}")
+
+
+def _volume_at(host: Host, container: str, folder: str) -> str:
+    mounts = list_at(_found(host, container).body, "HostConfig", "Mounts")
+    return next(str(value_at(mount, "Source")) for mount in mounts if value_at(mount, "Target") == folder)
 
 
 def _process(host: Host, container: FakeContainer) -> str:

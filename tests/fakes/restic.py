@@ -209,7 +209,7 @@ class _Job:
         for secret in container.get("Secrets", ()):
             content = host.swarm.objects.contents[secret["SecretID"]]
             sources[f"/run/secrets/{secret['File']['Name']}"] = content.decode().strip()
-        self.path = next((target for target in sources if target.startswith(("/volumes/", "/dumps/"))), "")
+        self.path = next((target for target in sources if target.startswith(("/volumes/", "/dumps/", "/builds/"))), "")
         self.volume, self.source = sources.get(self.path, ""), sources.get("/source", "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
         self.repository = restic.repositories[self.env.get("RESTIC_REPOSITORY", "")]

@@ -13,6 +13,7 @@ from skep.cli.install.source import Handover
 from skep.cli.install.terminal import Terminal
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.builder import FolderBuilder
+from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.stack_files import read_records, read_stacks
 from skep.model.build_record import BuildRecord
 from skep.model.errors import RefusedError, RejectedError
@@ -241,3 +242,43 @@ async def test_one_refusal_names_all_obstacles(project: Project, monkeypatch: py
     monkeypatch.setenv("PATH", str(project.home))
     with pytest.raises(RefusedError, match=r"(?s)one architecture.*is no folder.*docker buildx.*Nothing was changed"):
         await project.install(again=True)
+
+
+async def test_a_lost_build_that_a_repository_has_needs_no_source(project: Project) -> None:
+    project.wipe()
+    shutil.rmtree(project.dockerfile.parent)
+    assert "shop/web: load it" in await project.install(can_load=lambda _: True)
+    assert not project.network.hosts[A].images
+
+
+@pytest.mark.parametrize("trouble", ["source", "build"])
+async def test_a_rebuild_builds_only_what_is_lacking_and_each_stack_alone(
+    project: Project, monkeypatch, trouble
+) -> None:
+    folder, console, blocked = project.secrets.folder, Terminal(is_confirmed=True), dict[str, str]()
+    for stack in ("blog", "shop", "wiki"):
+        write(project.root / stack / "Dockerfile", "one")
+        text = f"x-skep: {{backup: offsite}}\nservices:\n  web: {{build: ../../../{stack}}}\n"
+        write(folder.stacks_path / stack / "compose.yaml", text)
+    commit(project.root)
+    await project.install()
+    project.wipe()
+    stacks = read_stacks(folder, project.secrets)
+    blog, shop, _ = (build.image for build in builds_of(stacks))
+
+    async def bake(_: Bake, engine: Path, images: Mapping[str, str]) -> None:
+        if "/blog/" in images["web"]:
+            raise RejectedError("its base image is gone")
+        await project.bake(engine, images)
+
+    def make(builds, can_load) -> FolderBuilder:
+        return FolderBuilder(folder, builds, console, project.secrets.key.digest, restores=True, can_load=can_load)
+
+    monkeypatch.setattr(Bake, "run", bake)
+    if trouble == "source":
+        shutil.rmtree(project.root / "blog")
+    builder, hosts = RebuildBuilder(stacks, make, console, blocked.__setitem__), project.network.hosts
+    assert not (await builder.plan([host.state for host in hosts.values()], hosts, needs_all=True)).builder
+    await builder.build_lacking({blog, shop})
+    assert [*blocked] == ["blog"]
+    assert [*hosts[A].images] == [shop]

@@ -29,6 +29,7 @@ from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.schedules import ScheduleStart
 from skep.model.sets import StoredStackTransfers
 from skep.model.source import SourceRecord
@@ -64,6 +65,7 @@ KINDS: Mapping[str, type | None] = {
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
     documents.REBUILDS_PATH: Rebuild,
     documents.BUILDS_PATH: KnownBuilds,
+    documents.BUILD_BACKUPS_PATH: BuildBackupRecord,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.PAUSES_PATH + _SITE: PauseRecord,

@@ -557,6 +557,13 @@ COMMANDS = (
             option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("any_version", "--any-version", help="With --restore: take a database's files of any version."),
+            option(
+                "images",
+                "--images",
+                choices=("set", "folder"),
+                default=None,
+                help="With --restore: start the images that ran at the backup, or the folder's.",
+            ),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
             switch("new_defaults", "--new-defaults", help="Switch an older folder to the defaults of new ones."),
             switch("pull", "--pull", help="Also roll out the images whose tags have moved."),

@@ -80,7 +80,7 @@ def option(
     many: collects a tuple. completes: the kind of names for shell completion, such as workload or file.
     """
     if choices:
-        more |= {"default": choices[0], "show_default": True}
+        more = {"default": choices[0], "show_default": True} | more
     kind = click.Choice(choices) if choices else _Type(convert)
     return click.Option([*flags, name], type=kind, multiple=many, shell_complete=_offer(completes), **more)
 

@@ -50,6 +50,14 @@ def plan_lines(plan: View) -> Iterator[str]:
         yield "The commit has no stacks."
 
 
+def release_lines(plan: View) -> Iterator[str]:
+    """The stacks that a sync deploys, with their changes."""
+    for stack in () if plan["hold"] else plan["stacks"]:
+        if stack["action"] == "deploy":
+            yield plain(f"stack/{stack['name']}: releasing commit {short(plan['commit']['id'])}")
+            yield from details(stack["plan"]) if stack["plan"] else ()
+
+
 def _facts(*pairs: tuple[str, str]) -> list[str]:
     return [f"{name + ':':<8}{plain(value)}" for name, value in pairs if value]
 

@@ -589,6 +589,19 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         )
         return created.Id
 
+    async def put_files(self, container: str, folder: str, tar: AsyncIterator[bytes]) -> None:
+        path = f"containers/{quote(container)}/archive"
+        request = Request(f"copy files into container {container}", "PUT", path, [("path", folder)], tar)
+        async with self._http.stream(request):
+            pass  # the response comes after the last file, and has no body
+
+    async def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
+        path = f"containers/{quote(container)}/archive"
+        request = Request(f"copy files from container {container}", "GET", path, [("path", f"{folder}/.")])
+        async with self._http.stream(request) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
     async def start_container(self, container: str) -> None:
         path = f"containers/{quote(container)}/start"
         await self._http.act(f"start container {container}", "POST", path, classifier=start_kind)

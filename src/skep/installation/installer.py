@@ -2,11 +2,12 @@
 
 import asyncio
 import hashlib
+from collections.abc import Callable
 
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.installation.steps import POLL_S, StepRunner, logins_to_record, on_each_host
-from skep.installation.surroundings import BuildPlan, Preview, Surroundings
+from skep.installation.surroundings import BuildPlan, LackingBuildsError, Preview, Surroundings
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.host_obstacles import HostObstacles
@@ -225,7 +226,16 @@ class Installer:
             servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)
             digests = {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
             targets = [self._targets[address] for address in servers]
-            outside.leader.deliver(targets, survey.skipped, digests, steps.require_lock)
+            await self._deliver(lambda: outside.leader.deliver(targets, survey.skipped, digests, steps.require_lock))
             if survey.rebuilds:
                 await steps.end_rebuild()
         return plan
+
+    async def _deliver(self, deliver: Callable[[], None]) -> None:
+        """Run the leader's delivery, and repeat it after any builds that it asks for."""
+        try:
+            deliver()
+        except LackingBuildsError as lacking:
+            assert self._outside.build_lacking is not None
+            await self._outside.build_lacking(lacking.images)
+            await self._deliver(deliver)

@@ -1,12 +1,13 @@
 """The interfaces through which an install reaches the hosts, the servers' API and the user."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
 from skep.installation.hosts.host import Host
+from skep.model.errors import SkepError
 from skep.model.host_platform import Platform
 from skep.model.installation import HostState
 from skep.model.spec import WorkloadSpec
@@ -62,6 +63,14 @@ class Builder(Protocol):
 
         Raises a SkepError, and then records none.
         """
+
+
+class LackingBuildsError(SkepError):
+    """A rebuild has found these `images` in no repository. Its delivery goes on once they have been built."""
+
+    def __init__(self, images: Collection[str]) -> None:
+        super().__init__(f"no repository has {', '.join(sorted(images))}")
+        self.images = images
 
 
 class Leader(Protocol):
@@ -124,7 +133,8 @@ class Surroundings:
     """Everything outside the folder that an install uses.
 
     `holder` names this user and computer in the lock. Without a `builder`, nothing is built.
-    `workloads` are the services that the leader is to run.
+    `workloads` are the services that the leader is to run. In a rebuild, `build_lacking` answers a
+    LackingBuildsError.
     """
 
     connect: Connect
@@ -134,3 +144,4 @@ class Surroundings:
     holder: str
     builder: Builder | None = None
     workloads: Sequence[WorkloadSpec] = ()
+    build_lacking: Callable[[Collection[str]], Awaitable[None]] | None = None

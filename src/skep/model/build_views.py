@@ -37,7 +37,7 @@ class BuildState(StrEnum):
     FAILED = "failed"
     """The copies to a node keep failing. The leader goes on trying."""
     MISSING = "missing"
-    """No node that has answered has it."""
+    """No node that has answered has it, and it cannot be loaded from a repository."""
     KEPT = "kept"
     """Some nodes lack it, and get no copy, because it is not current."""
 
@@ -47,6 +47,7 @@ class BuildView:
     """A build. `nodes` have it. `lacking` are up, and are not known to have it.
 
     `message` explains the states copying, failed and missing. `source` and `commit` are as a client has announced them.
+    `repository` was last seen to have a backup of it.
     """
 
     image: str
@@ -56,6 +57,7 @@ class BuildView:
     message: str = ""
     source: str = ""
     commit: str = ""
+    repository: str = ""
 
 
 @dataclass(frozen=True, slots=True)

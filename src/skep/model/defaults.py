@@ -16,6 +16,9 @@ from skep.model.errors import Fault, InvalidError
 DefaultsName = Literal["", "0.6"]
 """The release that has introduced the defaults. The old ones have no name, so they are never written."""
 
+RebuildImages = Literal["set", "folder"]
+"""Whose images and services a rebuild starts: those that ran at the backup, or those of the stack files."""
+
 SWITCH_COMMAND = "skep install --new-defaults"
 
 
@@ -25,15 +28,17 @@ class Defaults:
 
     backup_while: the `while` of every form of `backup`.
     short_form_before_release: the `before_release` of a stack's `backup: NAME`.
+    rebuild_images: the images with which a rebuild starts a stack, without --images or --build.
     """
 
     name: DefaultsName
     backup_while: While
     short_form_before_release: BeforeRelease
+    rebuild_images: RebuildImages
 
 
-OLD_DEFAULTS = Defaults("", backup_while="stopped", short_form_before_release=WITHOUT_STOP)
-NEW_DEFAULTS = Defaults("0.6", backup_while="frozen", short_form_before_release=AUTO)
+OLD_DEFAULTS = Defaults("", backup_while="stopped", short_form_before_release=WITHOUT_STOP, rebuild_images="folder")
+NEW_DEFAULTS = Defaults("0.6", backup_while="frozen", short_form_before_release=AUTO, rebuild_images="set")
 
 DEFAULTS: Mapping[str, Defaults] = {defaults.name: defaults for defaults in (OLD_DEFAULTS, NEW_DEFAULTS)}
 """All defaults, by name."""

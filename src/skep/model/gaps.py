@@ -20,7 +20,7 @@ class GapKind(StrEnum):
     NETWORK = "network"
     IMAGE = "image"
     SOURCE = "source"
-    """The source of a build. The build comes back, but only if its source is at hand."""
+    """A build that no repository has. It comes back only if its source is at hand."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,10 +1,32 @@
 """A rebuild brings the data of an installation's stacks back to a new Swarm, before their services start."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.model.backup_sets import BackupSet
+from skep.model.defaults import RebuildImages
+from skep.model.spec import StackSpec
 from skep.model.state import ServiceImage
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildRequest:
+    """A request to choose the backups for the `due` ones among all `stacks` of the folder.
+
+    empty: the volumes that get none.
+    at_s: backups after this wall time do not count, unless it is 0.
+    any_version: a database's files need not suit its image.
+    images: None leaves the choice to each stack's defaults.
+    blocked: the stacks that the client cannot start. With None, one blocked stack refuses the whole request.
+    """
+
+    stacks: Sequence[StackSpec]
+    due: Collection[str]
+    empty: Collection[str] = ()
+    at_s: float = 0.0
+    any_version: bool = False
+    images: RebuildImages | None = None
+    blocked: Collection[str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,16 +48,29 @@ class Fill:
 
 @dataclass(frozen=True, slots=True)
 class Rebuild:
-    """The stored choices of an unfinished rebuild. `images` has the digests that the sets have recorded, by stack."""
+    """The stored choices of an unfinished rebuild.
+
+    images: by stack, the digests that its set has recorded for the tags that it starts.
+    ran: by stack, all `images` of its set. A repeated request no longer reads a set that is restored.
+    """
 
     fills: tuple[Fill, ...] = ()
     images: Mapping[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
+    ran: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class RebuildView:
-    """The plan of a rebuild, as lines for users: the `restores`, the `gaps` that will not come back, and `notes`."""
+    """The plan of a rebuild, as lines for users: the `restores`, the `gaps` that will not come back, and `notes`.
+
+    `ran` has the stacks to deploy with only these services and images, and `differences` describes that.
+    `lackingBuilds` are on no node and in no repository. The `blocked` stacks must not be deployed, for these reasons.
+    """
 
     restores: tuple[str, ...] = ()
     gaps: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    ran: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    differences: tuple[str, ...] = ()
+    lacking_builds: tuple[str, ...] = ()
+    blocked: Mapping[str, str] = field(default_factory=dict)

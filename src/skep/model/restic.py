@@ -14,6 +14,7 @@ from enum import StrEnum
 
 from skep.model.backup_sets import BackupSet, SetName, SetReason
 from skep.model.databases import Contents
+from skep.model.saved_builds import SavedBuild
 
 HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
@@ -218,6 +219,22 @@ class CopyVolume:
 
 
 @dataclass(frozen=True, slots=True)
+class SaveBuild:
+    """Save the scratch volume that has the files of a build. Ends with the `SavedBuild`."""
+
+    volume: str
+    build: SavedBuild
+
+
+@dataclass(frozen=True, slots=True)
+class FetchBuild:
+    """Restore the files of a saved build into an empty scratch volume. Needs no lock. Ends with `Done`."""
+
+    volume: str
+    build: SavedBuild
+
+
+@dataclass(frozen=True, slots=True)
 class Read:
     """Read and verify every byte of a snapshot, past the node's cache. Needs no lock. Ends with `Done`.
 
@@ -239,7 +256,7 @@ class ListSnapshots:
 class ListSets:
     """List the sets that any cluster has saved of the stack, or of all stacks. Ends with `Listing`.
 
-    The listing for one stack also has the drafts of all single volumes, since its restores may have left some.
+    The listing for one stack also has its builds, and the drafts of all single volumes, which its restores may leave.
     """
 
     stack: str = ""
@@ -275,10 +292,10 @@ class Measure:
     is_expected: bool = False
 
 
-_OfSets = Seal | ListSets | Forget | CopyVolume
+_OfSets = Seal | ListSets | Forget | CopyVolume | SaveBuild | FetchBuild
 Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
 
-ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume
+ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
 
 
@@ -333,6 +350,7 @@ class Listing:
     sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
     unread: the number of snapshots that restic has left out, because it could not read them.
     dumps: for each backup without a seal, the dumps that it has saved, oldest first. Their snapshots count as drafts.
+    builds: oldest first.
     """
 
     snapshots: tuple[Snapshot, ...]
@@ -340,6 +358,7 @@ class Listing:
     sets: tuple[BackupSet, ...] = ()
     unread: int = 0
     dumps: tuple[BackupSet, ...] = ()
+    builds: tuple[SavedBuild, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,7 +405,7 @@ class JobFailure:
     message: str
 
 
-Outcome = Done | Pruned | Snapshot | BackupSet | Listing | Space | JobFailure
+Outcome = Done | Pruned | Snapshot | BackupSet | SavedBuild | Listing | Space | JobFailure
 
 
 @dataclass(frozen=True, slots=True)

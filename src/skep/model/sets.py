@@ -47,6 +47,8 @@ class StackStep(StrEnum):
     """Take a snapshot of a dump."""
     SEAL = "seal"
     """Write the snapshot that names all parts, and so makes the set count."""
+    BUILDS = "builds"
+    """Save the builds that the repository lacks. A drill reads those of its set."""
     ABORT = "abort"
     """After a failure, have the transfer of the volumes roll back."""
     CLEAN = "clean"

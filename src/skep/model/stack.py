@@ -1,12 +1,12 @@
 """The parts of a stack. Each holds the Engine API body that `docker stack deploy` would send for it."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
 from skep.model.databases import Database
 from skep.model.defaults import OLD_DEFAULTS, Defaults
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, object_at
 from skep.model.runs import TIMEOUT_S
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"
@@ -115,6 +115,16 @@ class StackService:
     depends_on: tuple[Dependency, ...] = ()
     engine_only: JsonObject = field(default_factory=dict)
     options: ServiceOptions = ServiceOptions()
+
+    def with_image(self, image: str) -> "StackService":
+        """The service as if its file named this image."""
+        task = object_at(self.body, "TaskTemplate")
+        body: JsonObject = {
+            **self.body,
+            "Labels": {**object_at(self.body, "Labels"), IMAGE_LABEL: image},
+            "TaskTemplate": {**task, "ContainerSpec": {**object_at(task, "ContainerSpec"), "Image": image}},
+        }
+        return replace(self, body=body)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from skep.model.service_drain import is_updating
 from skep.model.service_update import last_tasks, may_complete
 from skep.model.spec import Spec, StackSpec, WorkloadSpec
 from skep.model.swarm_errors import is_failed_pull, is_out_of_space
+from skep.planner.render.constraints import is_open
 from skep.planner.render.service_spec import image_of
 
 KEPT_DAYS = 7
@@ -61,7 +62,7 @@ class Holding:
 
 @dataclass(frozen=True, slots=True)
 class CopyFailure:
-    """The failed attempts in a row to copy one build to one node. Times are monotonic.
+    """The failed attempts in a row to copy one build to one node, or to load it. Times are monotonic.
 
     is_hurried: a user has asked for another attempt, which has not ended yet.
     """
@@ -87,16 +88,30 @@ class CopyFailure:
 
 
 @dataclass(frozen=True, slots=True)
+class BuildOrigin:
+    """The repository that has a build, and the stack that has saved it there."""
+
+    stack: str
+    repository: str
+
+
+@dataclass(frozen=True, slots=True)
 class Spread:
     """The builds on the nodes of a Swarm. `down` names the nodes without a holding.
 
-    `failures` go by a node's ID and a build.
+    `failures` go by a node's ID and a build. The `saved` builds can be loaded from a repository.
     """
 
     cluster: str
     holdings: Sequence[Holding] = ()
     down: Sequence[str] = ()
     failures: Mapping[tuple[str, str], CopyFailure] = field(default_factory=dict)
+    saved: Mapping[str, BuildOrigin] = field(default_factory=dict)
+    load_failures: Mapping[str, CopyFailure] = field(default_factory=dict)
+
+    @property
+    def answering(self) -> list[Node]:
+        return [holding.node for holding in self.holdings if not holding.error]
 
     @property
     def unreachable(self) -> tuple[str, ...]:
@@ -104,6 +119,18 @@ class Spread:
 
     def holders(self, build: str) -> list[Holding]:
         return [holding for holding in self.holdings if build in holding.builds]
+
+    def has(self, node: Node, build: str) -> bool:
+        return any(holding.node.id == node.id for holding in self.holders(build))
+
+    def for_jobs(self, first_id: str = "") -> list[Node]:
+        """The nodes that answer and take tasks, beginning with the one that has this ID."""
+        return sorted(filter(is_open, self.answering), key=lambda node: node.id != first_id)
+
+    def can_load(self, build: str) -> bool:
+        """Whether a repository has the build, and its loads do not keep failing."""
+        failure = self.load_failures.get(build)
+        return build in self.saved and (failure is None or failure.is_hurried or not failure.is_lasting)
 
     def lacking(self, build: str) -> list[Holding]:
         return [holding for holding in self.holdings if build not in holding.builds]
@@ -150,11 +177,11 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
     """The state of a build, without its source."""
     holders = tuple(holding.node.name for holding in spread.holders(build))
     lacking = tuple(holding.node.name for holding in spread.lacking(build))
-    view = BuildView(build, BuildState.READY, holders, lacking)
-    if not holders and (silent := [holding.node.name for holding in spread.holdings if holding.may_answer_soon]):
-        return replace(view, state=BuildState.COPYING, message=f"looking for {readable(build)} on {', '.join(silent)}")
+    saved_in = spread.saved[build].repository if build in spread.saved else ""
+    view = BuildView(build, BuildState.READY, holders, lacking, repository=saved_in)
     if not holders:
-        return replace(view, state=BuildState.MISSING, message=refusal(spread, build))
+        state, message = _without_holders(spread, build, is_wanted=is_wanted)
+        return replace(view, state=state, message=message)
     if not (lacking and is_wanted):
         return replace(view, state=BuildState.KEPT if lacking else BuildState.READY)
     failed = [(node, failure) for node, failure in _lasting_failures(spread, build) if not failure.is_hurried]
@@ -168,13 +195,25 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
     return replace(view, state=BuildState.FAILED, message=". ".join(causes))
 
 
+def _without_holders(spread: Spread, build: str, *, is_wanted: bool) -> tuple[BuildState, str]:
+    """The state and the message of a build that no node is known to have."""
+    if spread.can_load(build):
+        message = f"loading {readable(build)} from repository {spread.saved[build].repository}"
+        return (BuildState.COPYING, message) if is_wanted else (BuildState.KEPT, "")
+    if silent := [holding.node.name for holding in spread.holdings if holding.may_answer_soon]:
+        return BuildState.COPYING, f"looking for {readable(build)} on {', '.join(silent)}"
+    return BuildState.MISSING, f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
+
+
 def refusal(spread: Spread, build: str) -> str:
-    """The reason to refuse a spec that names the build, or "" if a node has it."""
-    return "" if spread.holders(build) else f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
+    """The reason to refuse a spec that names the build, or "" if a node or a repository has it."""
+    return "" if spread.holders(build) or build in spread.saved else f"{_absence(spread, build)}. {_WAY_TO_BUILD}"
 
 
 def plan_note(spread: Spread, build: str) -> str:
     """The line of a plan about a build that the deploy names, or "" if every node has it."""
+    if not spread.holders(build) and build in spread.saved:
+        return f"{readable(build)} is first loaded from repository {spread.saved[build].repository}"
     if not spread.holders(build):
         return f"no node has {readable(build)} yet"
     lacking = [holding.node.name for holding in spread.for_tasks(build).lacking(build)]
@@ -189,10 +228,8 @@ def problems(spread: Spread, build: str, before: Mapping[str, ProblemView]) -> I
     cluster = spread.cluster
     name = build.removeprefix(BUILD_PREFIX)
     missing_id = f"build/{name}/{MISSING}"
-    is_lost = not spread.holders(build) and (
-        missing_id in before or not any(one.may_answer_soon for one in spread.holdings)
-    )
-    if is_lost:
+    may_return = spread.can_load(build) or any(one.may_answer_soon for one in spread.holdings)
+    if not spread.holders(build) and (missing_id in before or not may_return):
         cause = f"replicas cannot start, because {_absence(spread, build)}"
         problem = ProblemView(missing_id, Attention.NEEDS_YOU, "build", name, name, MISSING, cause)
         yield replace(problem, cluster=cluster, advice=_WAY_TO_BUILD, command="skep install")
@@ -229,7 +266,11 @@ def _lasting_failures(spread: Spread, build: str) -> Iterator[tuple[Node, CopyFa
 
 def _absence(spread: Spread, build: str) -> str:
     text = f"no node has {readable(build)}"
-    return f"{text}, but skep cannot ask {', '.join(spread.unreachable)}" if spread.unreachable else text
+    if spread.unreachable:
+        text += f", but skep cannot ask {', '.join(spread.unreachable)}"
+    if build in spread.saved and (failure := spread.load_failures.get(build)):
+        text += f". It cannot be loaded from repository {spread.saved[build].repository}: {failure.error}"
+    return text
 
 
 def _way_to_copy(spread: Spread, node: Node, failure: CopyFailure) -> str:

@@ -29,6 +29,7 @@ from skep.model.nodes import DataDrain
 from skep.model.overview import ProblemView
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.schedules import ScheduleStart
 from skep.model.sets import StoredStackTransfers
 from skep.model.source import SourceRecord
@@ -294,6 +295,9 @@ DATA_DRAINS_PATH = "data-drain/"
 BUILDS_PATH = "builds/"
 """The prefix of a cluster's KnownBuilds."""
 
+BUILD_BACKUPS_PATH = "build-backups/"
+"""The prefix of a stack's BuildBackupRecord."""
+
 REBUILDS_PATH = "rebuilds/"
 """The prefix of a cluster's Rebuild."""
 
@@ -402,6 +406,7 @@ Document = (
     | RepositoryAccess
     | Rebuild
     | KnownBuilds
+    | BuildBackupRecord
     | ExpectedServers
     | PauseRecord
     | DataDrain

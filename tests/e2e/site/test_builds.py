@@ -201,19 +201,24 @@ def lose_all_hosts(shop: Shop) -> None:
     laptop = shop.laptop
     shop.order(3)
     laptop.skep("stack", "backup", "shop", "--wait")
-    assert "../shop at commit" in laptop.skep("doctor", "prod", exits=None)
+    assert "No repository has these builds" not in laptop.skep("doctor", "prod", exits=None)
     check_nothing_got_out(shop)
     laptop.wipe_hosts()
     laptop.hosts[0].run(CHOOSE_CONTAINERD)
 
 
 def rebuild(shop: Shop) -> None:
-    """Newer code is refused. The recorded commit brings back the same tag, with the rows and the uploads."""
+    """The repository has lost the builds, and so is like one of 0.5.0.
+
+    Newer code is refused. The recorded commit brings back the same tag, with the rows and the uploads.
+    """
     laptop, record = shop.laptop, shop.record()
     shop.write_release("3")
-    assert "--build" in laptop.install("--restore", exits=1)
+    restic.read(shop.outside.bucket, "forget", "--tag=skep.build", "--unsafe-allow-remove-all")
+    assert "--images folder" in laptop.install("--restore", exits=1)
+    assert "--build" in laptop.install("--restore", "--images=folder", exits=1)
     git(shop.source, "checkout", "--quiet", record["shop/web"]["commit"])
-    laptop.install("--restore")
+    laptop.install("--restore", "--images=folder")
     shop.await_release("2", laptop.hosts)
     shop.check_orders(1, 2, 3)
     assert (shop.record(), has_containerd_store(laptop.hosts[0])) == (record, True)

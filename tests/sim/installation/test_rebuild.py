@@ -188,9 +188,11 @@ def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) 
     with pytest.raises(
         CommandError, match=r"(?s)shop_uploads: it runs postgres:18.*wiki_pages.*does not say.*--any-version"
     ):
-        admin.rebuild()
+        Rebuilder(admin.settings, admin.read(), Terminal(is_confirmed=True), images="folder").deliver(
+            admin, lambda: None
+        )
     assert not admin.rows()
-    rebuilder = Rebuilder(admin.settings, admin.read(), Terminal(is_confirmed=True), any_version=True)
+    rebuilder = Rebuilder(admin.settings, admin.read(), Terminal(is_confirmed=True), any_version=True, images="folder")
     rebuilder.deliver(admin, lambda: None)
     assert admin.rows() == BACK
     assert "Warning: shop_files may start empty" in "".join(capsys.readouterr())
@@ -308,7 +310,7 @@ def test_an_earlier_time_does_not_pass_for_a_running_restore(admin: Admin, saved
     with pytest.raises(KilledError):
         admin.rebuild()
     admin.on_poll = lambda: None
-    with pytest.raises(CommandError, match=r"stack cancel shop.*volume cancel wiki_pages"):
+    with pytest.raises(CommandError, match=r"(?s)stack cancel shop.*volume cancel wiki_pages"):
         admin.rebuild(at_s=last_s(saved[0]))
     admin.run(admin.site.core.sets.cancel("shop", "ann"))
     admin.run(admin.site.core.transfers.cancel("wiki_pages", "ann"))

@@ -15,10 +15,10 @@ from skep.api.routes.files import Large
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
-from skep.model.defaults import DefaultsName
+from skep.model.defaults import DefaultsName, RebuildImages
 from skep.model.errors import RefusedError
 from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
-from skep.model.rebuild import RebuildView
+from skep.model.rebuild import RebuildRequest, RebuildView
 from skep.model.spec import StackSpec
 from skep.specs.parse import parse
 
@@ -65,7 +65,9 @@ class RebuildBody(Body):
     `files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored.
 
     Backups after the wall time `atSeconds` do not count. `anyVersion` restores a database's files even if its image may
-    be unable to read them.
+    be unable to read them. `images` overrides the stacks' defaults.
+
+    `blocked` names the stacks that the client cannot start. Without that list, one stack's trouble refuses the request.
     """
 
     files: list[FileBody]
@@ -73,6 +75,8 @@ class RebuildBody(Body):
     start_empty: list[str] = Field(default_factory=list)
     at_s: Annotated[float, Field(ge=1, le=TIME_S_MAX)] | None = None
     any_version: bool = False
+    images: RebuildImages | None = None
+    blocked: list[str] | None = None
 
 
 def installation_router(feature: InstallationFeature | None, pause: PauseFeature, parser: FileParser) -> APIRouter:
@@ -145,7 +149,9 @@ def _add_rebuild_routes(
         files = await parser.read([(file.name, file.text) for file in body.files])
         stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
         return await rebuilds.prepare(
-            stacks, body.stacks, body.start_empty, body.at_s or 0.0, any_version=body.any_version
+            RebuildRequest(
+                stacks, body.stacks, body.start_empty, body.at_s or 0.0, body.any_version, body.images, body.blocked
+            )
         )
 
     @router.post("/rebuild/finish", response_model=response_schema(RebuildView), operation_id="finish_rebuild")

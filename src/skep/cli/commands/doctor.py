@@ -57,7 +57,7 @@ def _gap_lines(gaps: list[View]) -> list[str]:
     return [
         *_gap_table("After the loss of all hosts, this will not come back:", lost),
         *_gap_table(
-            "A rebuild needs `docker buildx`, and these sources at the commits that builds.json records:", sources
+            "No repository has these builds, so a rebuild needs their sources and base images, and buildx:", sources
         ),
     ]
 

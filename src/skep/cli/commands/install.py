@@ -20,6 +20,7 @@ from skep.cli.install.source import Handover, converted_files, ignore_warnings, 
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, plain, say
 from skep.installation.builds.builder import FolderBuilder, Freshness, freshness_of
+from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.certificates import InstalledCertificates
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.ssh_host import connected
@@ -30,11 +31,12 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
-from skep.model.defaults import NEW_DEFAULTS
+from skep.model.defaults import NEW_DEFAULTS, RebuildImages
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import MARKER_FILE
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
+from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
 
 if TYPE_CHECKING:
@@ -51,6 +53,7 @@ def install(
     empty: Sequence[str],
     no_backup: bool,
     any_version: bool,
+    images: RebuildImages | None,
     rollback_on_failure: bool,
     build: bool,
     pull: bool,
@@ -76,26 +79,26 @@ def install(
     \b
     Examples:
       skep install prod
-      skep install --dry-run
       skep install --build
-      skep install prod --yes --wheels ./wheels
+      skep install --dry-run
       skep install prod --restore
     """
     folder = Folder.open(path)
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
-    _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version})
+    _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version, "--images": images})
     _exclude_restore(allowed, {"--pull": pull, "--new-defaults": allowed.new_defaults})
     allowed = _take_new_defaults(folder, allowed)
     secrets = Secrets.unlock(folder)
     settings, stacks, read_again = _read(folder, secrets, allowed)
-    rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version) if allowed.restore else None
+    images = images or ("folder" if build else None)
+    rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version, images) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
     leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
     leader = replace(leader, failed_builds=_failed_builds(secrets, again=build))
     builder = _builder(secrets, leader, terminal, read_again, again=build)
-    outside = Surroundings(connected, leader, terminal, program, lock_holder("install"), builder, _workloads(stacks))
+    outside = _surroundings(leader, terminal, program, builder)
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
@@ -110,10 +113,11 @@ def _rebuilder(
     empty: Sequence[str],
     at_s: float | None,
     any_version: bool,
+    images: RebuildImages | None,
 ) -> "Rebuilder":
     from skep.cli.install.rebuild import Rebuilder  # noqa: PLC0415 - only a rebuild needs the planners of backups
 
-    return Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version)
+    return Rebuilder(settings, stacks, terminal, empty, at_s, any_version=any_version, images=images)
 
 
 def _leader(
@@ -140,18 +144,33 @@ def _leader(
 
 def _builder(
     secrets: Secrets, leader: ApiLeader, terminal: Terminal, read: Callable[[], Sequence[FolderStack]], *, again: bool
-) -> FolderBuilder:
+) -> FolderBuilder | RebuildBuilder:
     """The builder of the leader's stacks. After a new build, the leader deploys the stacks that `read` returns."""
-    return FolderBuilder(
-        secrets.folder,
-        builds_of(leader.stacks),
-        terminal,
-        secrets.key.digest,
-        builder=leader.settings.builder,
-        again=again,
-        restores=leader.rebuilder is not None,
-        on_recorded=lambda: leader.take_stacks(read()),
-    )
+
+    def make(builds: Sequence[ServiceBuild], can_load: Callable[[str], bool]) -> FolderBuilder:
+        return FolderBuilder(
+            secrets.folder,
+            builds,
+            terminal,
+            secrets.key.digest,
+            builder=leader.settings.builder,
+            again=again,
+            restores=leader.rebuilder is not None,
+            can_load=can_load,
+            on_recorded=lambda: leader.take_stacks(read()),
+        )
+
+    if leader.rebuilder:
+        return RebuildBuilder(leader.stacks, make, terminal, leader.rebuilder.block)
+    return make(builds_of(leader.stacks), leader.can_load)
+
+
+def _surroundings(
+    leader: ApiLeader, terminal: Terminal, program: Program, builder: FolderBuilder | RebuildBuilder
+) -> Surroundings:
+    build_lacking = builder.build_lacking if isinstance(builder, RebuildBuilder) else None
+    holder = lock_holder("install")
+    return Surroundings(connected, leader, terminal, program, holder, builder, _workloads(leader.stacks), build_lacking)
 
 
 def _failed_builds(secrets: Secrets, *, again: bool) -> FailedBuilds:

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from skep.cli.api_requests import with_reason
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, plain
+from skep.cli.output import emit, flush, plain, say
 from skep.cli.polling import poll, wait_ended
-from skep.cli.source_reports import plan_lines, status_lines
+from skep.cli.source_reports import plan_lines, release_lines, status_lines
 from skep.cli.source_tables import PATH, PLAN_S, progress_text, short, state_text
 from skep.cli.tables import View
 from skep.cli.wait import open_progress
@@ -90,13 +90,25 @@ def pause(client: Client, why: str, form: str) -> None:
 def resume(client: Client, why: str, wait: bool, timeout_s: float, form: str) -> None:
     """Deploy the newest commit, and follow the branch again.
 
-    `skep source plan` shows the changes beforehand.
+    Names the releases that this starts. `skep source plan` shows them beforehand.
 
     \b
     Example:
       skep source resume --wait
     """
+    if form == "table":
+        say(*_releases(client))
     _start(client, "resume", why, wait, timeout_s, form)
+
+
+def _releases(client: Client) -> list[str]:
+    """Describe the deploys that a resume starts. A branch that cannot be read keeps nobody from resuming."""
+    if not client.get(PATH)["paused"]:
+        return []
+    try:
+        return [*release_lines(client.post(f"{PATH}/plan", {}, PLAN_S))]
+    except CommandError as error:
+        return [plain(f"The releases that this starts are unknown: {error}")]
 
 
 def _start(client: Client, action: str, why: str, wait: bool, timeout_s: float, form: str) -> None:

@@ -9,6 +9,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.installation.builds.builder import FolderBuilder
+from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.folder import Folder, display_path
 from skep.model.build_views import BuildState
 from skep.model.builds import readable
@@ -23,7 +24,7 @@ def builds_of(stacks: Sequence[FolderStack]) -> list[ServiceBuild]:
 
 
 @contextmanager
-def asking_to_commit(folder: Folder, builder: FolderBuilder) -> Iterator[None]:
+def asking_to_commit(folder: Folder, builder: FolderBuilder | RebuildBuilder) -> Iterator[None]:
     """Ask the user to commit the record if the block changes it, also after a failure."""
     try:
         yield
@@ -39,6 +40,15 @@ def announce_or_warn(client: Client, cluster: str, builds: Sequence[ServiceBuild
             _announce(client, cluster, builds)
     except CommandError as error:
         say(f"warning: the leader was not told of the builds: {plain(str(error))}")
+
+
+def loadable_builds(client: Client, cluster: str) -> set[str]:
+    """The builds that the leader can load from a repository. Empty if it does not say."""
+    try:
+        views = client.get(_path(cluster))["builds"]
+    except CommandError:
+        return set()
+    return {view["image"] for view in views if view.get("repository") and view["state"] != BuildState.MISSING}
 
 
 def copy_builds(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:

@@ -9,7 +9,7 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
-from skep.cli.install.builds import announce_or_warn, builds_of
+from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
 from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds
 from skep.cli.install.machines import Machines
@@ -61,6 +61,7 @@ class ApiLeader:
     rebuilder: "Rebuilder | None" = None
     _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Empty unless this install is a rebuild."""
+    _previewed_by: Client | None = None
     _delivered_by: Client | None = None
 
     def close(self) -> None:
@@ -92,6 +93,10 @@ class ApiLeader:
         if self.rebuilder:
             self.rebuilder.stacks = stacks
 
+    def can_load(self, build: str) -> bool:
+        """Whether the leader that has given the preview can load the build from a repository."""
+        return self._previewed_by is not None and build in loadable_builds(self._previewed_by, self.settings.name)
+
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         assert self.rebuilder
         self._rebuild_plan = self.rebuilder.preview(hosts)
@@ -106,6 +111,7 @@ class ApiLeader:
         is_new: bool = False,
     ) -> Preview:
         client = self._client(servers) if servers else None
+        self._previewed_by = client
         groups = ["apply machines.yaml"]
         self._unchecked = known if self.adopt and not client else ()
         if client and self.adopt:

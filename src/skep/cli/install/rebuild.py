@@ -1,6 +1,9 @@
 """Rebuilds a site for `skep install --restore`: opens the repositories, plans the restores, and deploys the stacks."""
 
+import json
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from hashlib import sha256
 
 from skep.cli.client import Client
 from skep.cli.command_table import WAIT_S
@@ -8,15 +11,17 @@ from skep.cli.errors import CommandError
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
 from skep.cli.install.stacks import deliver_stacks, files_of
-from skep.cli.output import say
+from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
-from skep.installation.surroundings import Console
+from skep.installation.surroundings import Console, LackingBuildsError
+from skep.model.defaults import RebuildImages
 from skep.model.engine import Node
 from skep.model.errors import did_you_mean
 from skep.model.installation import HostState
 from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
+from skep.planner.installation.rebuild_stacks import as_it_ran
 from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.urls.proxies import HTTPS_PORT
 from skep.specs.compose.folder import FolderStack
@@ -31,7 +36,11 @@ _RESUME = (
     "point DNS at this one, and run `skep resume`."
 )
 _REHEARSED = "If this is a rehearsal, do none of that. To end it, erase its hosts and this copy of the folder."
-_REPEAT = "Mend the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
+_AS_IT_RAN = (
+    "The stacks start as they ran at the backup, and the next deploy releases the folder's versions. To start those "
+    "on the restored data now, add --images folder."
+)
+_REPEAT = "Fix the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
 
 
 class Rebuilder:
@@ -50,7 +59,11 @@ class Rebuilder:
         at_s: float | None = None,
         *,
         any_version: bool = False,
+        images: RebuildImages | None = None,
     ) -> None:
+        self._images = images
+        self._blocked: dict[str, str] = {}
+        self._requested_builds: set[str] = set()
         self._any_version = any_version
         self._at_s = at_s
         self._settings = settings
@@ -119,6 +132,10 @@ class Rebuilder:
     def pause(self, client: Client) -> None:
         self.is_paused = pause_site(client)
 
+    def block(self, stack: str, reason: str) -> None:
+        """Leave a stack out, with those that need it. The rebuild then fails after it has brought the others back."""
+        self._blocked[stack] = reason
+
     def deliver(
         self,
         client: Client,
@@ -130,61 +147,105 @@ class Rebuilder:
     ) -> None:
         """Restore and deploy all stacks. Those that serve a repository come back first.
 
-        Raises CommandError unless all stacks were seen ready.
+        Raises CommandError unless all stacks were seen ready, and LackingBuildsError once for each build to make.
         """
-        used = {cover.repository for cover in self._covers}
         left = {spec.name for spec in self._specs}
-        serving_stacks = {name: serving(self._settings.repositories[name], self._specs) for name in used}
+        failures = []
         try:
             self.pause(client)
             while left:
                 require_lock()
-                unopened = deliver_repositories(client, self._settings, may_create=False)
-                self._require_open(
-                    {name: unopened[name] for name in used & unopened.keys() if not serving_stacks[name] & left}
-                )
-                serving_unopened = {stack for name in unopened for stack in serving_stacks.get(name, ())}
-                due = (left & serving_unopened) or left
-                say(*(f"warning: {error}" for name, error in unopened.items() if name not in used and due == left))
-                self._prepare(client, due)
-                skipped = {spec.name for spec in self._specs} - due
-                deliver_stacks(
-                    client,
-                    self.stacks,
-                    timeout_s=WAIT_S,
-                    told=told,
-                    skipped=skipped,
-                    require_lock=require_lock,
-                    is_rebuild=True,
-                    adopt=adopt,
-                    no_backup=no_backup,
-                )
+                due = self._open_repositories(client, left)
+                stacks = self._prepare(client, due)
                 left = left - due
-            next(poll(client, lambda: client.post(f"{PATH}/finish"), say))
+                try:
+                    deliver_stacks(
+                        client,
+                        stacks,
+                        timeout_s=WAIT_S,
+                        told=told,
+                        skipped={spec.name for spec in self._specs} - due.difference(self._blocked),
+                        require_lock=require_lock,
+                        is_rebuild=True,
+                        adopt=adopt,
+                        no_backup=no_backup,
+                    )
+                except CommandError as error:
+                    failures.append(str(error))
+            if not (failures or self._blocked):
+                next(poll(client, lambda: client.post(f"{PATH}/finish"), say))
         except CommandError as error:
-            raise CommandError(f"{error}\n{_REPEAT}") from error
+            failures.append(str(error))
+        if failures or self._blocked:
+            raise CommandError("\n".join([*self._blocked_lines(self._blocked), *failures, _REPEAT]))
 
-    def _require_open(self, errors: Mapping[str, str]) -> None:
-        """Raise CommandError if there are `errors` by repository, naming the volumes that need those."""
-        if errors:
-            volumes = {cover.volume for cover in self._covers if cover.repository in errors}
-            raise CommandError("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
+    def _open_repositories(self, client: Client, left: set[str]) -> set[str]:
+        """Deliver the repositories, and return the next stacks of those `left`: any that serve an unopened one, or all.
 
-    def _prepare(self, client: Client, stacks: Collection[str]) -> None:
-        """Have the leader choose the backups for these stacks, show them, and ask before any is restored."""
+        A stack is blocked if its data is in a repository that has not opened, and that no other stack will serve.
+        """
+        unopened = deliver_repositories(client, self._settings, may_create=False)
+        with_data = {cover.repository for cover in self._covers}
+        policies = (stack.spec.contents.backup for stack in self.stacks if stack.stack.builds)
+        used = with_data.union(policy.to for policy in policies if policy)
+        first: set[str] = set()
+        for name in sorted(used & unopened.keys()):
+            if servers := serving(self._settings.repositories[name], self._specs) & left:
+                first |= servers
+                continue
+            covers = [cover for cover in self._covers if cover.repository == name and cover.stack in left]
+            for cover in covers:
+                self.block(cover.stack, f"{unopened[name]}\n{without_data({cover.volume for cover in covers})}")
+        due = first or left
+        say(*(f"warning: {error}" for name, error in unopened.items() if name not in with_data and due == left))
+        return due
+
+    def _prepare(self, client: Client, due: Collection[str]) -> list[FolderStack]:
+        """Have the leader choose the backups for the due stacks, show them, and ask. Returns the stacks to send."""
         body = {
             "files": files_of(self.stacks),
-            "stacks": sorted(stacks),
+            "stacks": sorted(due),
             "startEmpty": self._empty,
             "atSeconds": self._at_s,
-            **({"anyVersion": True} if self._any_version else {}),
+            "anyVersion": self._any_version,
+            "images": self._images,
+            "blocked": sorted(self._blocked),
         }
         self._console.progress("", "looking for the volumes and their backups")
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))
-        further = [gap for gap in plan["gaps"] if gap not in self._shown_gaps]
-        self._console.show({"Restore": plan["restores"], GAPS: further}, plan["notes"])
-        if plan["restores"]:
+        if lacking := set(plan["lackingBuilds"]) - self._requested_builds:
+            self._requested_builds |= lacking
+            raise LackingBuildsError(lacking)
+        self._blocked |= plan["blocked"]
+        blocked = self._blocked.keys() & due
+        if blocked == set(due):
+            return [*self.stacks]  # the error follows at once
+        stacks = [_as_it_ran(stack, plan["ran"].get(stack.spec.name)) for stack in self.stacks]
+        sections = {
+            "Restore": plan["restores"],
+            "The folder differs from the backup": plan["differences"],
+            "Blocked": self._blocked_lines(blocked),
+            GAPS: [gap for gap in plan["gaps"] if gap not in self._shown_gaps],
+        }
+        self._console.show(sections, [*plan["notes"], *([_AS_IT_RAN] if stacks != [*self.stacks] else ())])
+        if plan["restores"] or plan["differences"]:
             self._console.confirm("the Swarm runs, but these stacks were not deployed")
+        return stacks
+
+    def _blocked_lines(self, stacks: Collection[str]) -> list[str]:
+        """Each reason once, below the stacks that it blocks."""
+        lines = []
+        for reason in dict.fromkeys(self._blocked[name] for name in sorted(stacks)):
+            names = ", ".join(f"stack/{name}" for name in sorted(stacks) if self._blocked[name] == reason)
+            lines += [f"{names} cannot come back:", *(INDENT + plain(line) for line in reason.splitlines())]
+        return lines
+
+
+def _as_it_ran(stack: FolderStack, ran: Mapping[str, str] | None) -> FolderStack:
+    """The stack with the images that `ran`, if any. Its mark then differs, so the next deploy sends the folder's."""
+    if ran is None or (spec := as_it_ran(stack.spec, ran)) == stack.spec:
+        return stack
+    return replace(stack, spec=spec, mark=sha256(json.dumps([stack.mark, ran], sort_keys=True).encode()).hexdigest())
 
 
 def _node(host: HostState) -> Node:

@@ -25,6 +25,7 @@ from skep.model.restic import (
     Backup,
     Cause,
     CopyVolume,
+    FetchBuild,
     Forget,
     JobFailure,
     JobState,
@@ -173,8 +174,11 @@ class ResticJobs:
     async def run(self, order: Order, limit_s: float) -> Outcome:
         """Take a job from its start to its removal. Any trouble gives a JobFailure, at the latest after `limit_s`.
 
-        If the call is cancelled, the job goes on, and a call with the same order takes it over.
+        If the call is cancelled, the job goes on, and a call with the same order takes it over. A prune and a job
+        that reads without a lock first wait for each other.
         """
+        while any(_must_take_turns(order, other) for other in self._passing.values()):
+            await self._clock.sleep(POLL_MAX_S)
         self._passing[order.name] = order
         try:
             state = await self._follow(order, limit_s)
@@ -384,6 +388,13 @@ def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
     writes = isinstance(order.action, Restore | CopyVolume)
     target = {TARGET_LABEL: "" if place.source else order.node} if writes else {}
     return {HELPER_LABEL: _STORED, VOLUME_LABEL: order.lane, **target}
+
+
+def _must_take_turns(one: Order, other: Order) -> bool:
+    """Whether one job repacks the data that the other reads without a lock. The reader would take that for damage."""
+    actions = (one.action, other.action)
+    reads = any(isinstance(action, Read | FetchBuild) for action in actions)
+    return one.repository == other.repository and reads and Prune() in actions
 
 
 def _has_failed_with(state: JobState, cause: Cause) -> bool:

@@ -12,6 +12,7 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_builds import kept_builds
 from skep.controller.repository.stack_history import policy_of, spared_sets, stack_of
 from skep.model.backup_policy import CoveredVolume, Keep
 from skep.model.restic import Cause, Done, Forget, JobFailure, Listing, Order, Outcome
@@ -21,6 +22,7 @@ from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.restic_output import undeleted
 from skep.planner.backups.retention import backups_among, forgotten_events, listed_ids, surplus_backups
 from skep.planner.backups.safeguards import abandoned_drafts
+from skep.planner.backups.saved_builds import surplus_builds
 from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 from skep.ports import Clock
@@ -124,6 +126,7 @@ class Retentions:
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
         if document is None or policy_of(document) != covered.policy:
             return []
+        named = await kept_builds(self.catalog, document)
         record = self.stacks.of(covered.name)
         keep = covered.policy.keep
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:
@@ -134,7 +137,8 @@ class Retentions:
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)
         volumes = [member.volume for member in covered.members]
         drafts = abandoned_drafts(listing, covered.cluster, volumes, self.transfers.unfinished())
-        return snapshots_to_forget(listing, rules, self.clock.wall_s()) + drafts
+        builds = surplus_builds(listing, covered.cluster, covered.name, named) if keep else []
+        return snapshots_to_forget(listing, rules, self.clock.wall_s()) + drafts + builds
 
 
 def _previous_keep(document: SpecDocument) -> Keep | None:

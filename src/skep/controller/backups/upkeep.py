@@ -17,12 +17,14 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.model.restic import JobFailure, Order, Outcome, Repository
-from skep.model.sets import StackTransferRecord
-from skep.model.transfers import TransferRecord
+from skep.model.saved_builds import BuildBackupRecord
+from skep.model.sets import StackTransfer, StackTransferRecord
+from skep.model.transfers import Transfer, TransferRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import REPOSITORY, upkeep_event
+from skep.planner.backups.saved_builds import as_backup
 from skep.planner.backups.upkeep import Covered, RepositoryUse, UpkeepTask
 from skep.ports import Clock
 from skep.system.logs import log
@@ -39,6 +41,7 @@ class Upkeep:
         documents: Documents[UpkeepRecord],
         policies: Policies,
         records: TransferRecords,
+        build_records: Documents[BuildBackupRecord],
         retentions: Retentions,
         jobs: ResticJobs,
         event_log: EventLog,
@@ -47,6 +50,7 @@ class Upkeep:
     ) -> None:
         self._policies = policies
         self._records = records
+        self._build_records = build_records
         self._retentions = retentions
         self._stacks = retentions.stacks
         self._jobs = jobs
@@ -66,6 +70,7 @@ class Upkeep:
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
             self._stacks.listeners.append(alarm.ring)
+            self._build_records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
             self._jobs.pause.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
@@ -100,13 +105,16 @@ class Upkeep:
 
     def _uses(self, covered: Sequence[Covered]) -> list[RepositoryUse]:
         """The volumes and stacks whose last good backup went to the repository of their policy."""
-        backups = ((user, self._record_of(user).last_good) for user in covered)
+        backups = ((user, self._last_good(user)) for user in covered)
         return [RepositoryUse(user, good) for user, good in backups if good and good.repository == user.policy.to]
 
-    def _record_of(self, covered: Covered) -> TransferRecord | StackTransferRecord:
-        if isinstance(covered, CoveredStack):
-            return self._stacks.of(covered.name)
-        return self._records.of(covered.cluster, covered.volume)
+    def _last_good(self, covered: Covered) -> Transfer | StackTransfer | None:
+        if not isinstance(covered, CoveredStack):
+            return self._records.of(covered.cluster, covered.volume).last_good
+        builds = self._build_records.known.get(covered.name)
+        if builds and not covered.members:
+            return as_backup(covered.name, builds)
+        return self._stacks.of(covered.name).last_good
 
     def _is_busy(self, name: str) -> bool:
         records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._stacks.all()]

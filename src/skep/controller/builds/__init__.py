@@ -5,7 +5,10 @@ The server builds nothing. A client builds on one node, and the leader copies th
 - `builds.py`, the file to read first, answers requests, checks specs, and holds deploys until the copies are done.
 - `copies.py` reads the builds of the nodes, and streams a build from one node into another.
 - `keeper.py` is the background work: it starts copies, reports problems, and retries the tasks that lacked a build.
+- `tags.py` restores the tags that a node has lost.
+- `backups.py` saves builds in their stack's repository, and `loader.py` loads those that no node has. Both use
+  `archives.py`, which shares `streams.py` with the copies.
 
-Only the builds' sources and ages are stored. A new leader reads the nodes, and repeats the copies that were cut off.
+Only the builds' sources, ages and backups are stored. A new leader reads the nodes, and repeats what was cut off.
 `planner/builds.py` has the decisions and the words.
 """

@@ -14,31 +14,25 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_builds import builds_of
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.repository.stack_workloads import OwnedWorkloads
 from skep.model.build_views import BuildState, BuildsView, KnownBuild, KnownBuilds
-from skep.model.builds import BUILD_PREFIX
 from skep.model.cleaning import Keep, NeededImage
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, RefusedError, UnavailableError
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import GroupSpec, Key, Spec
 from skep.planner import builds as decisions
-from skep.planner.builds import DAY_S, KEPT_DAYS, Spread, build_view, builds_in
+from skep.planner.builds import DAY_S, KEPT_DAYS, BuildOrigin, CopyFailure, Spread, build_view, builds_in
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
-from skep.store.documents import BUILDS_PATH, SpecDocument, spec_of
+from skep.store.documents import BUILD_BACKUPS_PATH, BUILDS_PATH, SpecDocument
 
 FRESH_S = 2.0
 """The age up to which a request trusts a reading that has found its builds."""
 
 _NONE = KnownBuilds()
-
-
-def builds_of(document: SpecDocument) -> set[str]:
-    """The builds that an object's present spec names. Most specs name none, and are not parsed."""
-    if document.removed or document.fault or BUILD_PREFIX.encode() not in document.spec:
-        return set()
-    return set(builds_in(spec_of(document.spec)).values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +52,18 @@ class BuildParts:
 
 
 class Builds:
-    """The builds of all Swarms. `alarm` wakes the keeper, which alone starts copies."""
+    """The builds of all Swarms. `alarm` wakes the keeper, which alone starts copies and loads.
+
+    The loader notes its work in `loading` and `load_failures`.
+    """
 
     def __init__(self, parts: BuildParts) -> None:
         self.parts = parts
         self._clock = parts.clock
         self.documents = Documents(parts.store, BUILDS_PATH, KnownBuilds, is_disposable=True)
+        self.backup_records = Documents(parts.store, BUILD_BACKUPS_PATH, BuildBackupRecord, is_disposable=True)
+        self.loading: set[str] = set()
+        self.load_failures: dict[str, CopyFailure] = {}
         self.alarm = Alarm(parts.clock)
         self._copies: dict[str, ClusterCopies] = {}
         self._waiting: dict[Key, int] = {}
@@ -73,11 +73,12 @@ class Builds:
         if cluster not in self._copies:
             parts = self.parts
             self._copies[cluster] = ClusterCopies(
-                cluster, parts.clusters, parts.engine_of, parts.supervisor, parts.event_log, parts.clock, self._wake
+                cluster, parts.clusters, parts.engine_of, parts.supervisor, parts.event_log, parts.clock, self.wake
             )
         return self._copies[cluster]
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Wake the keeper and the waiting deploys, after a copy or a load."""
         self.alarm.ring()
         for stack in self._waiting:
             self.parts.wakeups.wake(stack)
@@ -99,28 +100,61 @@ class Builds:
     async def known(self, cluster: str) -> Mapping[str, KnownBuild]:
         return (await self.documents.get(cluster) or _NONE).builds
 
+    def backup_record(self, stack: str, cluster: str, repository: str) -> BuildBackupRecord:
+        """The record of a stack's builds in this repository. One of an earlier policy does not count."""
+        record = self.backup_records.known.get(stack)
+        is_current = record and (record.cluster, record.repository) == (cluster, repository)
+        return record if record and is_current else BuildBackupRecord(cluster, repository)
+
+    async def current(self, cluster: str) -> set[str]:
+        """The builds that present specs name."""
+        return {build for document in (await self.users()).get(cluster, ()) for build in builds_of(document)}
+
     async def wanted(self, cluster: str) -> set[str]:
         """The builds that belong on every node: the current ones, and each service's last announced one."""
-        current = (builds_of(document) for document in (await self.users()).get(cluster, ()))
-        return decisions.newest_announced(await self.known(cluster), self._clock.wall_s()).union(*current)
+        return decisions.newest_announced(await self.known(cluster), self._clock.wall_s()) | await self.current(cluster)
+
+    async def look(self, cluster: str, age_max_s: float) -> Spread:
+        """Read the nodes whose last reading is older. Raises if no manager answers."""
+        await self.copies(cluster).look(age_max_s)
+        return self.spread(cluster)
+
+    def spread(self, cluster: str) -> Spread:
+        """The last readings, with the builds in repositories. A load does not count until it has been checked."""
+        spread = self.copies(cluster).spread()
+        holdings = [replace(holding, builds=holding.builds - self.loading) for holding in spread.holdings]
+        saved = {
+            build: BuildOrigin(stack, record.repository)
+            for stack, record in self.backup_records.known.items()
+            if record.cluster == cluster
+            for build in record.loadable
+        }
+        return replace(spread, holdings=holdings, saved=saved, load_failures=dict(self.load_failures))
+
+    def _hurry(self, cluster: str, builds: Collection[str]) -> None:
+        """Make the failed copies and loads of these builds due."""
+        self.copies(cluster).hurry(builds)
+        for build in self.load_failures.keys() & builds:
+            self.load_failures[build] = replace(self.load_failures[build], is_hurried=True)
 
     async def _look_for(self, cluster: str, builds: Collection[str]) -> Spread:
         """Read the nodes. Only a new reading may say that a build is missing, since it may have just been made."""
-        spread = await self.copies(cluster).look(FRESH_S)
-        return spread if all(map(spread.holders, builds)) else await self.copies(cluster).look(0.0)
+        spread = await self.look(cluster, FRESH_S)
+        return spread if all(map(spread.holders, builds)) else await self.look(cluster, 0.0)
 
     # --- Requests
 
     async def view(self, cluster: str) -> BuildsView:
-        """All builds that a node has or should have."""
+        """All builds that a node has, should have, or could load."""
         await self._require_swarm(cluster)
         wanted = await self.wanted(cluster)
         known = await self.known(cluster)
         spread = await self._look_for(cluster, wanted)
+        due = (await self.current(cluster)).union(filter(spread.holders, wanted))
         views = []
-        for build in sorted(wanted.union(*(holding.builds for holding in spread.holdings))):
+        for build in sorted(wanted.union(spread.saved, *(holding.builds for holding in spread.holdings))):
             facts = known.get(build, KnownBuild(0.0))
-            view = build_view(spread, build, is_wanted=build in wanted)
+            view = build_view(spread, build, is_wanted=build in due)
             views.append(replace(view, source=facts.source, commit=facts.commit))
         return BuildsView(cluster, tuple(views), spread.unreachable)
 
@@ -186,7 +220,7 @@ class Builds:
         """Only a release of a new build fails for a node that cannot get it. A rollback must not depend on one node."""
         if self._waiting.get(document.key) != document.generation:
             self._waiting[document.key] = document.generation
-            self.copies(cluster).hurry(builds)
+            self._hurry(cluster, builds)
         spread = await self._look_for(cluster, builds)
         views = [build_view(spread.for_tasks(build), build) for build in sorted(builds)]
         owned = await OwnedWorkloads(self.parts.catalog).of(document.key.name)

@@ -2,19 +2,20 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
+from skep.controller.builds.streams import load_checked
 from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.model.builds import is_build, readable
 from skep.model.engine import Node
-from skep.model.errors import RefusedError, RejectedError, SkepError, StaleTermError, UnavailableError
+from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError
+from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.builds import CopyFailure, Holding, Spread, after_failure
 from skep.ports import Clock, Engine
 from skep.system.logs import log
@@ -245,7 +246,6 @@ class ClusterCopies:
 async def copy_build(build: str, source: Engine, target: Engine) -> None:
     """Stream a whole image from one engine into another, and check that it has arrived with the same layers.
 
-    The two image stores give one image different IDs, so the layers are compared. A bad copy is removed.
     A target that has the same ID as another build only gets the tag.
     """
     original = await source.image(build)
@@ -254,33 +254,4 @@ async def copy_build(build: str, source: Engine, target: Engine) -> None:
     if any(is_build(name) and id == original.id for name, id in (await target.image_ids()).items()):
         await target.tag_image(original.id, build)
         return
-    source_errors: list[SkepError] = []
-
-    async def saved() -> AsyncIterator[bytes]:
-        try:
-            async for chunk in source.save_images([build]):
-                yield chunk
-        except SkepError as error:
-            source_errors.append(error)  # the load would blame its own engine
-            raise
-
-    try:
-        await target.load_images(saved())
-        arrived = await target.image(build)
-        if source_errors or arrived is None or arrived.layers != original.layers:
-            raise RejectedError(f"the image from {source.endpoint} has arrived incomplete on {target.endpoint}")
-    except StaleTermError:
-        raise
-    except SkepError as error:
-        with suppress(SkepError):
-            await _discard(build, target)
-        if source_errors:
-            raise source_errors[0] from error
-        raise
-
-
-async def _discard(build: str, engine: Engine) -> None:
-    """Remove the remains of a failed copy. An image that has other names was there before."""
-    for image in await engine.images():
-        if image.tags == (build,):
-            await engine.remove_image(image)
+    await load_checked(source.save_images([build]), target, [build], layers_digest(original.layers))

@@ -5,8 +5,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.builds.builds import Builds, builds_of
+from skep.controller.builds.builds import Builds
+from skep.controller.builds.loader import BuildLoader
 from skep.controller.repository.revisions import must_not_run
+from skep.controller.repository.stack_builds import builds_of
 from skep.controller.workloads.swarm.status import has_restart_limit
 from skep.model.builds import readable
 from skep.model.errors import ConflictError, RefusedError
@@ -38,8 +40,11 @@ class BuildKeeper:
     `publish` replaces the problems of one source in the overview.
     """
 
-    def __init__(self, builds: Builds, publish: Callable[[str, Sequence[ProblemView]], None]) -> None:
+    def __init__(
+        self, builds: Builds, loader: BuildLoader, publish: Callable[[str, Sequence[ProblemView]], None]
+    ) -> None:
         self._builds = builds
+        self._loader = loader
         self._parts = builds.parts
         self._clock = builds.parts.clock
         self._publish = publish
@@ -101,15 +106,17 @@ class BuildKeeper:
         spread = await copies.look(LOOK_S)
         if not all(map(spread.holders, current)):
             spread = await copies.look(TROUBLED_LOOK_S)
-        copies.start(await self._builds.wanted(cluster))
-        spread = copies.spread()
+        copies.start(await self._builds.wanted(cluster) - self._builds.loading)
+        spread = self._builds.spread(cluster)
+        self._loader.start(spread, current)
         self._report(spread, sorted(current))
         await self._builds.note_needed(cluster, current, spread)
         for document in users:
             await self._retry_tasks(document, spread)
         now_s = self._clock.monotonic_s()
         retries_s = [failure.next_s - now_s for failure in spread.failures.values() if failure.next_s > now_s]
-        is_troubled = spread.failures or any(holding.error for holding in spread.holdings)
+        has_failures = spread.failures or current.intersection(spread.load_failures)
+        is_troubled = has_failures or any(holding.error for holding in spread.holdings)
         return min([TROUBLED_LOOK_S if is_troubled else LOOK_S, *retries_s])
 
     def _report(self, spread: Spread, current: Sequence[str]) -> None:

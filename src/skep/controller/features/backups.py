@@ -88,12 +88,30 @@ class BackupFeature(Feature):
         self.gaps = self._gap_finder(core)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         retentions = Retentions(core.catalog, policies, core.stack_records, records, jobs, events, clock, world.rng)
-        self._upkeep = Upkeep(repositories, policies, records, retentions, jobs, events, core.supervisor, clock)
+        self._upkeep = Upkeep(
+            repositories,
+            policies,
+            records,
+            core.builds.backup_records,
+            retentions,
+            jobs,
+            events,
+            core.supervisor,
+            clock,
+        )
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     def _gap_finder(self, core: Core) -> GapFinder:
         has_folder = core.options.installed is not None
-        return GapFinder(core.catalog, core.topology, core.repositories, self.last_good, has_folder, core.builds.known)
+        return GapFinder(
+            core.catalog,
+            core.topology,
+            core.repositories,
+            self.last_good,
+            has_folder,
+            core.builds.known,
+            core.builds.backup_record,
+        )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)

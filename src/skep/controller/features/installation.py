@@ -49,6 +49,7 @@ class InstallationFeature(Feature):
             core.marks,
             core.stack_records,
             backups.jobs,
+            core.builds,
             clock,
         )
         self.gate = RebuildGate(

@@ -3,6 +3,7 @@
 from skep.controller.automation.first_drills import FirstDrills
 from skep.controller.automation.set_schedules import SetSchedules
 from skep.controller.features.backups import BackupFeature
+from skep.controller.features.builds import BuildFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.sets.app_jobs import AppJobs
@@ -17,7 +18,7 @@ from skep.controller.sets.transfers import StackTransfers
 class SetFeature(Feature):
     """Backups, restores and drills of whole stacks. It leaves live volumes and their services to `backups`."""
 
-    def __init__(self, core: Core, backups: BackupFeature) -> None:
+    def __init__(self, core: Core, backups: BackupFeature, builds: BuildFeature) -> None:
         records = core.stack_records
         clock = core.clock
         supervisor = core.supervisor
@@ -30,7 +31,9 @@ class SetFeature(Feature):
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
         )
         scratch = ScratchCleaner(core.jobs, core.node_engines.if_known, core.helper_image, clock)
-        self._driver = StackTransferDriver(plans, app_jobs, scratch, core.event_log, clock, supervisor)
+        self._driver = StackTransferDriver(
+            plans, app_jobs, scratch, builds.backups.follow, core.event_log, clock, supervisor
+        )
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
         self._first_drills = FirstDrills(plans, self.transfers, core.maintenance_holds, supervisor)

@@ -78,7 +78,8 @@ def build_features(world: Dependencies, options: Options) -> Features:
 
     core = Core(world, options)
     backups = BackupFeature(core, node_id)
-    sets = SetFeature(core, backups)
+    builds = BuildFeature(core, backups)
+    sets = SetFeature(core, backups, builds)
     drains: DrainFeature = DrainFeature(core, backups)
     installation = InstallationFeature(core, backups, sets, options.installed) if options.installed else None
     doctor = DoctorFeature(core, backups, installation)
@@ -106,7 +107,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         deliveries,
         installation,
         source,
-        BuildFeature(core),
+        builds,
     )
     _connect(features)
     return features

@@ -1,57 +1,55 @@
 """Prepares a rebuild, which brings an installation's data back to a new Swarm.
 
-It looks at the nodes, repositories and registries, and stores a backup and a node for each volume that is missing.
-`planner/installation/rebuild.py` chooses, and `rebuild_gate.py` later starts the restores.
+It stores a backup and a node for each volume that is missing. A stack for which that fails is *blocked*, with those
+that need it. `rebuild_search.py` looks, `planner/installation/` chooses, and `rebuild_gate.py` starts the restores.
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.backups.marks import Marks
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.searches import SEARCH_S
+from skep.controller.builds.builds import Builds
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.installation.rebuild_search import RebuildSearch, RecordedImages
 from skep.controller.repository.documents import Documents
-from skep.controller.repository.image_digests import answer_of
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.controller.stacks.images import CHECK_S
 from skep.controller.volume_pins import Pins
 from skep.model.backup_sets import BackupSet
-from skep.model.engine import Node, PinnedImage
 from skep.model.errors import RefusedError
-from skep.model.lookups import LookupFailure, RegistryError
-from skep.model.rebuild import Rebuild, RebuildView
-from skep.model.restic import Cause, JobFailure, Listing, ListSnapshots
+from skep.model.rebuild import Fill, Rebuild, RebuildRequest, RebuildView
+from skep.model.restic import JobFailure
 from skep.model.sets import StackTransferKind
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.state import ServiceImage
 from skep.model.transfers import BackupSearch, TransferState
-from skep.planner.backups.records import old_copies_by_node
+from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
+from skep.planner.installation import rebuild_stacks
 from skep.planner.installation.rebuild import RebuildFacts
-from skep.planner.render.constraints import is_open
-from skep.planner.render.stack_service import origin_of
 from skep.planner.sets.gaps import ClusterContents, gaps
-from skep.planner.volumes.pins import linked
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
 
 
-@dataclass(slots=True)
-class _Images:
-    """The images with which a rebuild starts the services.
+@dataclass(frozen=True, slots=True)
+class _StackPlan:
+    """The choices for one stack that can come back. `stack` is as it will start.
 
-    pinned: by stack, the digests that its set has recorded.
-    unknown: the images that no registry is known to have.
+    ran: the images of its set. `differences` is empty unless it starts with these in place of the folder's.
+    risks: warnings of a database's files that its image may not read.
     """
 
-    pinned: dict[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
-    unknown: set[str] = field(default_factory=set)
-    notes: list[str] = field(default_factory=list)
+    stack: StackSpec
+    findings: RebuildFacts
+    ran: Mapping[str, str]
+    differences: Sequence[str]
+    images: RecordedImages
+    risks: Sequence[str]
+    lacking_builds: Collection[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +67,7 @@ class Rebuilds:
     marks: Marks
     records: StackTransferRecords
     restic: ResticJobs
+    builds: Builds
     clock: Clock
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -76,55 +75,141 @@ class Rebuilds:
         """Count the rebuild as unfinished, even before it has chosen any data."""
         await self.documents.change(self.cluster, lambda stored: stored or Rebuild())
 
-    async def prepare(
-        self,
-        stacks: Sequence[StackSpec],
-        only: Collection[str],
-        empty: Collection[str],
-        at_s: float,
-        *,
-        any_version: bool = False,
-    ) -> RebuildView:
-        """Choose the backups for the stacks in `only`, which their deploys then restore. Volumes in `empty` get none.
+    async def prepare(self, request: RebuildRequest) -> RebuildView:
+        """Choose the backups for the due stacks, which their deploys then restore.
 
-        Backups after `at_s` do not count, unless that is 0. Raises RefusedError, and stores nothing, unless each volume
-        with a policy exists or has a backup and a node. A database's files must also suit its image, or need
-        `any_version`.
+        A stack is blocked unless each of its volumes with a policy exists, or has a backup and a node.
         """
-        workloads = [workload for stack in stacks for workload in workloads_of(stack, self.cluster)]
-        covers = plans.covers_of(stacks, workloads)
-        due = [cover for cover in covers if cover.stack in only]
         async with self._lock:
             before = await self.documents.get(self.cluster) or Rebuild()
-            running = self._running_transfers(due)
-            findings = replace(await self._find(workloads, due, empty, before), at_s=at_s, now_s=self.clock.wall_s())
-            fills = plans.choose_fills(findings)
-            plans.require_same(fills, running)
-            sets = await self._restored_by_hand(findings, set(only) - {fill.stack for fill in fills if fill.backup})
-            sets += (fill.backup for fill in fills if fill.backup)
-            images = await self._images(sets, [spec for spec in workloads if origin_of(spec).stack in only])
-            pinned = {f"{stack}_{one.service}": one.image for stack, chosen in images.pinned.items() for one in chosen}
-            risks = plans.check_versions(fills, findings, pinned, any_version=any_version)
-            await self._allow_empty_start({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
-            await self._pin_found(findings)
-            # The choices for the other stacks stay as an earlier call has made them.
-            later = {stack.name for stack in stacks}.difference(only)
-            others = (fill for fill in before.fills if fill.stack in later)
-            await self.documents.put(self.cluster, Rebuild((*others, *fills), {**before.images, **images.pinned}))
-        addresses = [name for node in findings.nodes for name in (node.addr, node.hostname)]
-        repositories = [*self.restic.repositories.values()]
-        covered = {cover.volume for cover in covers}
-        doubts = (text for fill in fills for text in plans.fill_warnings(fill, findings))
-        warnings = (f"Warning: {text}" for text in (*risks, *doubts))
-        return RebuildView(
-            tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
-            tuple(map(str, gaps(ClusterContents(stacks, workloads, repositories, addresses, covered, images.unknown)))),
-            (*plans.kept_lines(findings), *images.notes, *warnings, *plans.other_stacks(findings)),
-        )
+            await self.marks.recall(self.cluster)
+            nodes = await (await self.clusters.manager(self.cluster)).nodes()
+            begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
+            facts = RebuildFacts(self.cluster, self._workloads(request.stacks), nodes)
+            facts = replace(facts, begun=begun, at_s=request.at_s, now_s=self.clock.wall_s())
+            ready, blocked = await self._plan_stacks(request, facts, before)
+            stacks = _with_versions(request.stacks, [plan.stack for plan in ready])
+            # The nodes are chosen for all stacks together, which spreads their volumes and keeps shared ones together.
+            facts = plans.merged(replace(facts, workloads=self._workloads(stacks)), (plan.findings for plan in ready))
+            fills = plans.choose_fills(facts)
+            covers = plans.covers_of([plan.stack for plan in ready], facts.workloads)
+            await self._allow_empty_start({cover.volume for cover in covers} & {*request.empty} - facts.holders.keys())
+            await self._pin_found(facts)
+            await self.documents.put(self.cluster, _with_choices(before, request, ready, fills))
+        return replace(self._view(stacks, facts, ready, fills), blocked=blocked)
 
     async def finish(self) -> None:
         """End the rebuild. Later deploys then pass, and resolve their images as usual."""
         await self.documents.put(self.cluster, None)
+
+    def _workloads(self, stacks: Iterable[StackSpec]) -> list[WorkloadSpec]:
+        return [workload for stack in stacks for workload in workloads_of(stack, self.cluster)]
+
+    def _view(
+        self, stacks: Sequence[StackSpec], facts: RebuildFacts, ready: Sequence[_StackPlan], fills: Sequence[Fill]
+    ) -> RebuildView:
+        addresses = [name for node in facts.nodes for name in (node.addr, node.hostname)]
+        repositories = [*self.restic.repositories.values()]
+        covered = {cover.volume for cover in plans.covers_of(stacks, facts.workloads)}
+        unknown = {image for plan in ready for image in plan.images.unknown}
+        notes = [*plans.kept_lines(facts), *(note for plan in ready for note in plan.images.notes)]
+        if pinned := [name for plan in ready for name in plan.images.by_service]:
+            notes.append(f"These services get the image digests of their sets: {', '.join(pinned)}.")
+        notes += (f"Warning: {text}" for plan in ready for text in plan.risks)
+        notes += (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, facts))
+        return RebuildView(
+            restores=tuple(line for fill in fills for line in plans.fill_lines(fill, facts, facts.now_s)),
+            gaps=tuple(
+                map(str, gaps(ClusterContents(stacks, facts.workloads, repositories, addresses, covered, unknown)))
+            ),
+            notes=(*notes, *plans.other_stacks(facts)),
+            ran={plan.stack.name: plan.ran for plan in ready if plan.differences},
+            differences=tuple(line for plan in ready for line in plan.differences),
+            lacking_builds=tuple(sorted(build for plan in ready for build in plan.lacking_builds)),
+        )
+
+    # --- The stacks
+
+    async def _plan_stacks(
+        self, request: RebuildRequest, facts: RebuildFacts, before: Rebuild
+    ) -> tuple[list[_StackPlan], dict[str, str]]:
+        """The plans of the due stacks that can come back, and the reasons of those that this blocks."""
+        search = RebuildSearch(self.cluster, facts.nodes, self.clusters, self.pins, self.restic, self.builds)
+        given_up = request.blocked or ()
+        blocked: dict[str, str] = {}
+
+        async def plan_or_block(stack: StackSpec) -> _StackPlan | None:
+            try:
+                return await self._plan_stack(stack, request, search, facts, before.ran.get(stack.name, {}))
+            except RefusedError as error:
+                blocked[stack.name] = str(error)
+                return None
+
+        due = [stack for stack in request.stacks if stack.name in request.due and stack.name not in given_up]
+        planned = [*filter(None, await asyncio.gather(*map(plan_or_block, due)))]
+        if blocked and request.blocked is None:
+            raise RefusedError("\n".join(dict.fromkeys(blocked[name] for name in sorted(blocked))))
+        stacks = _with_versions(request.stacks, [plan.stack for plan in planned])
+        dependants = rebuild_stacks.dependants([*blocked, *given_up], stacks, self._workloads(stacks))
+        blocked |= {name: reason for name, reason in dependants.items() if name in request.due}
+        return [plan for plan in planned if plan.stack.name not in blocked], blocked
+
+    async def _plan_stack(
+        self,
+        written: StackSpec,
+        request: RebuildRequest,
+        search: RebuildSearch,
+        facts: RebuildFacts,
+        earlier: Mapping[str, str],
+    ) -> _StackPlan:
+        """Plan one stack of the folder, or raise RefusedError. `earlier` is its stored `ran`."""
+        covers = [cover for cover in plans.covers_of(request.stacks, facts.workloads) if cover.stack in request.due]
+        volumes = {cover.volume for cover in covers if cover.stack == written.name}
+        covers = [cover for cover in covers if cover.volume in volumes]  # another stack may cover one of them too
+        running = self._running_transfers(covers)
+        facts = await search.volumes(facts, covers, request.empty)
+        sources = plans.choose_backups(facts)
+        sets = [fill.backup for fill in sources.values() if fill.backup and fill.stack == written.name]
+        sets = sets[:1] or await self._restored_by_hand(search, facts, written.name)
+        ran = sets[0].images if sets else earlier
+
+        as_it_ran = bool(ran) and await self._starts_as_it_ran(written, request, earlier)
+        stack = rebuild_stacks.as_it_ran(written, ran) if as_it_ran else written
+        stacks = _with_versions(request.stacks, [stack])
+        workloads = self._workloads(stacks)
+        kept_covers = plans.covers_of(stacks, workloads)
+        facts = replace(facts, workloads=workloads, missing=[cover for cover in facts.missing if cover in kept_covers])
+        if stranded := sources.keys() - {cover.volume for cover in facts.missing}:
+            raise RefusedError(rebuild_stacks.stranded_refusal(stranded))
+
+        fills = plans.choose_fills(facts)
+        plans.require_same(fills, running)
+        images = await search.images(sets, self._workloads([stack]))
+        own_fills = [fill for fill in fills if fill.stack == stack.name]
+        try:
+            risks = plans.check_versions(own_fills, facts, images.by_service, any_version=request.any_version)
+        except RefusedError as error:
+            advice = "\nAnother image in the folder counts only with --images folder" if as_it_ran else ""
+            raise RefusedError(f"{error}{advice}") from None
+        lacking = await search.lacking_builds(stack, written)
+        if unrecorded := lacking.difference(builds_in(written).values()):
+            raise RefusedError(rebuild_stacks.unsaved_refusal(unrecorded))
+        differences = [*rebuild_stacks.differences(written, ran)] if as_it_ran else []
+        return _StackPlan(stack, facts, ran, differences, images, risks, lacking)
+
+    async def _starts_as_it_ran(self, written: StackSpec, request: RebuildRequest, earlier: Mapping[str, str]) -> bool:
+        """Whether the stack gets its set's images.
+
+        One that was deployed with other images than those of its `earlier` set may have migrated the data. So only
+        --images takes it back.
+        """
+        if request.images:
+            return request.images == "set"
+        document = await self.catalog.get(written.key)
+        deployed = stack_of(document.spec) if document and not document.fault else None
+        if earlier and deployed and rebuild_stacks.as_it_ran(deployed, earlier) != deployed:
+            return False
+        return written.contents.defaults.rebuild_images == "set"
 
     def _running_transfers(self, covers: Sequence[plans.Cover]) -> dict[str, tuple[str, str]]:
         """By volume, the ID of the backup that is being read, and the command that ends this."""
@@ -137,18 +222,20 @@ class Rebuilds:
                 found[cover.volume] = single.snapshot, f"`skep volume cancel {cover.volume} --wait`"
         return found
 
-    async def _restored_by_hand(self, findings: RebuildFacts, stacks: Collection[str]) -> list[BackupSet]:
+    async def _restored_by_hand(self, search: RebuildSearch, findings: RebuildFacts, stack: str) -> list[BackupSet]:
         """The sets that a user has restored in place of the chosen ones."""
         sets = []
         succeeded = TransferState.SUCCEEDED
-        for fill in (fill for fill in findings.begun if fill.backup and fill.stack in stacks):
+        for fill in (fill for fill in findings.begun if fill.backup and fill.stack == stack):
             good = (transfer for transfer in self.records.of(fill.stack).transfers if transfer.state is succeeded)
             last = next((transfer for transfer in good if transfer.kind is StackTransferKind.RESTORE), None)
             if last and last.set_id != fill.id and not last.source_stack:
-                if isinstance(listing := await self._list(last.repository, findings.nodes), JobFailure):
+                if isinstance(listing := await search.listing(last.repository), JobFailure):
                     raise RefusedError(f"cannot read repository {last.repository}: {listing.message}")
                 sets += [backup for backup in (*listing.sets, *listing.dumps) if backup.id == last.set_id]
         return sets
+
+    # --- The volumes
 
     async def _allow_empty_start(self, volumes: Collection[str]) -> None:
         """Let these volumes start without their backups. Their first use would otherwise wait for a restore."""
@@ -170,104 +257,19 @@ class Rebuilds:
                 if volume not in pinned and not (await pins.look_for(cluster, volume, [node])).remote:
                     await pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
 
-    # --- Nodes and repositories
 
-    async def _find(
-        self, workloads: Sequence[WorkloadSpec], covers: Sequence[plans.Cover], empty: Collection[str], before: Rebuild
-    ) -> RebuildFacts:
-        """Look for the volumes on the nodes, and list the repositories of the missing ones. Raises RefusedError."""
-        await self.marks.recall(self.cluster)
-        nodes = await (await self.clusters.manager(self.cluster)).nodes()
-        volumes = sorted({volume for cover in covers for volume in linked(cover.volume, workloads)[0]})
-        copies = {volume: await self._copies(volume, nodes) for volume in volumes}
-        holders = {volume: whole for volume, (whole, _) in copies.items() if whole}
-        partial = {volume: ids for volume, (whole, ids) in copies.items() if ids and not whole}
-        if remains := [volume for volume in empty if self.pins.transfers.document(self.cluster, volume).damage]:
-            raise RefusedError(
-                f"a restore has left {', '.join(remains)} partial, and --start-empty deletes nothing. First remove the "
-                "stacks that mount it with `skep stack rm`, and then the volume with `skep volume rm`"
-            )
-        missing = [cover for cover in covers if cover.volume not in (*holders, *empty)]
-        names = sorted({cover.repository for cover in missing})
-        outcomes = dict(zip(names, await asyncio.gather(*(self._list(name, nodes) for name in names)), strict=True))
-        if unread := {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, JobFailure)}:
-            errors = (f"cannot read repository {name}: {failure.message}" for name, failure in unread.items())
-            way_out = plans.without_data({cover.volume for cover in missing if cover.repository in unread})
-            raise RefusedError("\n".join([*errors, way_out]))
-        listings = {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Listing)}
-        begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
-        return RebuildFacts(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
+def _with_versions(stacks: Sequence[StackSpec], versions: Iterable[StackSpec]) -> list[StackSpec]:
+    """The stacks, with these other versions of some."""
+    return [*{stack.name: stack for stack in (*stacks, *versions)}.values()]
 
-    async def _copies(self, volume: str, nodes: Sequence[Node]) -> tuple[frozenset[str], frozenset[str]]:
-        """The IDs of the nodes with a whole copy of the volume, and of those that are meant to get one.
 
-        The records are read after the nodes, because a restore writes its record before it creates a copy.
-        """
-        seen = await self.pins.look_for(self.cluster, volume, nodes)
-        pin = (await self.pins.stored(self.cluster)).get(volume)
-        document = self.pins.transfers.document(self.cluster, volume)
-        if document.damage:
-            return frozenset(), frozenset({pin.node_id}) if pin else seen.has
-        if pin and not pin.exempt and all(node.id != pin.node_id for node in nodes):
-            raise RefusedError(
-                f"node {pin.node_name} has left the Swarm with the restored volume {volume}. Restore it again with "
-                "`skep stack restore` or `skep volume restore`, and add --no-save"
-            )
-        whole = seen.has.difference(old_copies_by_node(document, nodes))
-        whole = frozenset({pin.node_id}) if pin and pin.node_id in whole else whole
-        if not whole and (unasked := [node for node in nodes if node.id not in seen.has | seen.lacks]):
-            why = "; ".join(f"{node.name}: {seen.errors.get(node.id, 'it cannot be reached')}" for node in unasked)
-            raise RefusedError(
-                f"cannot find out whether a node has volume {volume}: {why}. Bring the host back, or remove it from "
-                "machines.yaml"
-            )
-        return whole, frozenset({pin.node_id}) if pin else seen.has
-
-    async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | JobFailure:
-        """List a repository from the first node that can. Not all may reach it, or have its folder."""
-        failure = JobFailure(Cause.NOT_STARTED, "no node is ready to run restic")
-        for node in filter(is_open, nodes):
-            outcome = await self.restic.listing(self.cluster, node.id, repository, ListSnapshots(), SEARCH_S)
-            if isinstance(outcome, Listing):
-                return outcome
-            failure = outcome
-        return failure
-
-    # --- Registries
-
-    async def _images(self, sets: Sequence[BackupSet], workloads: Sequence[WorkloadSpec]) -> _Images:
-        """Choose the digests that the sets have recorded, so that each service starts as it ran at the backup.
-
-        A digest is given up only if its registry answers that it lacks it. A silent one may have it later.
-        """
-        recorded = plans.recorded_images(sets, workloads)
-        answers = await self._look_up({recorded.get(workload.name, workload.image) for workload in workloads})
-        images = _Images({backup.stack: () for backup in sets})
-        for workload in workloads:
-            origin = origin_of(workload)
-            image = recorded.get(workload.name, "")
-            answer = answers[image or workload.image]
-            if image and answer is None:
-                lost = f"the registry has lost {image}, which {workload.name} ran at the backup"
-                images.notes.append(f"Warning: {lost}. It starts with the tag's present image, if there is one")
-                continue
-            if not isinstance(answer, PinnedImage):
-                images.unknown.add(workload.image)
-            if image:
-                platforms = answer.platforms if isinstance(answer, PinnedImage) else ()
-                images.pinned[origin.stack] += (ServiceImage(origin.service, workload.image, image, "", platforms),)
-        if names := [f"{stack}_{image.service}" for stack, pinned in images.pinned.items() for image in pinned]:
-            images.notes.append(f"These services get the image digests of their sets: {', '.join(names)}.")
-        return images
-
-    async def _look_up(self, images: Collection[str]) -> Mapping[str, PinnedImage | RegistryError | None]:
-        """Ask the registries for the images. None means that a registry lacks the image."""
-        manager = await self.clusters.manager(self.cluster)
-
-        async def answer(image: str) -> PinnedImage | RegistryError | None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(CHECK_S):
-                    return await answer_of(manager.pin_image(image, insist=True))
-            return RegistryError(LookupFailure.SILENT, "no response in time")
-
-        return dict(zip(sorted(images), await asyncio.gather(*map(answer, sorted(images))), strict=True))
+def _with_choices(
+    before: Rebuild, request: RebuildRequest, ready: Sequence[_StackPlan], fills: Sequence[Fill]
+) -> Rebuild:
+    """Add the choices for the ready stacks. The earlier ones for the folder's other stacks stay."""
+    others = {stack.name for stack in request.stacks}.difference(plan.stack.name for plan in ready)
+    return Rebuild(
+        fills=(*(fill for fill in before.fills if fill.stack in others), *fills),
+        images={**before.images, **{stack: images for plan in ready for stack, images in plan.images.pinned.items()}},
+        ran={**before.ran, **{plan.stack.name: plan.ran for plan in ready}},
+    )

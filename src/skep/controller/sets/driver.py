@@ -10,6 +10,7 @@ that their names are taken. `sweeps.py` removes what such a request creates afte
 
 import asyncio
 import math
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -50,6 +51,7 @@ class StackTransferDriver:
         planner: StackTransferPlanner,
         app_jobs: AppJobs,
         scratch: ScratchCleaner,
+        follow_builds: Callable[[StoredStackTransfer], JobState],
         event_log: EventLog,
         clock: Clock,
         supervisor: Supervisor,
@@ -57,6 +59,7 @@ class StackTransferDriver:
         self._planner = planner
         self._app_jobs = app_jobs
         self._scratch = scratch
+        self._follow_builds = follow_builds
         self._event_log = event_log
         self._clock = clock
         self._records = planner.records
@@ -155,8 +158,8 @@ class StackTransferDriver:
     async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """Collect the states of the running steps' jobs, and read the stack if the decision depends on it.
 
-        Despite its name, this also acts in the steps ABORT, CLEAN and FINISH. Each cycle repeats their stops and
-        removals, and the result of those calls is the observation.
+        Despite its name, this also acts in the steps ABORT, BUILDS, CLEAN and FINISH. Each cycle repeats their
+        calls, and the result of those is the observation.
         """
         transfer = stored.transfer
         if transfer.step is StackStep.ABORT:
@@ -181,6 +184,8 @@ class StackTransferDriver:
 
     async def _observe_job(self, stored: StoredStackTransfer, step: StoredStep) -> JobState | None:
         """The state of a step's job. None if the job does not exist, or if this kind of step has none."""
+        if step.kind is StackStep.BUILDS:
+            return self._follow_builds(stored)
         if step.kind is StackStep.FINISH:
             return JobState(await self._app_jobs.finish(app_order(stored, step)))
         if step.kind in APP_STEPS:

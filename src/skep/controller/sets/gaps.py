@@ -12,11 +12,12 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.model.build_views import KnownBuild
 from skep.model.gaps import Gap, GapKind
 from skep.model.restic import Repository
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.transfers import Transfer
 from skep.model.volumes import Pin
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.gaps import ClusterContents, gaps, sources
+from skep.planner.sets.gaps import ClusterContents, gaps, unsaved_builds
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
@@ -27,6 +28,7 @@ class GapFinder:
 
     last_backups: gives the last good backup of each volume of a cluster.
     has_folder: skep was installed from a folder of settings and stack files. A rebuild deploys only these stacks.
+    build_record: gives the record of saved builds for a stack, its cluster and its repository.
     """
 
     catalog: SpecCatalog
@@ -35,6 +37,7 @@ class GapFinder:
     last_backups: Callable[[str], Mapping[str, Transfer]]
     has_folder: bool
     known_builds: Callable[[str], Awaitable[Mapping[str, KnownBuild]]]
+    build_record: Callable[[str, str, str], BuildBackupRecord]
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
         """All gaps of a Swarm, the worst kinds first."""
@@ -48,7 +51,9 @@ class GapFinder:
             backed_up=self.last_backups(cluster),
             pins=data.pins,
         )
-        return (*gaps(contents), *sources(contents.workloads, await self.known_builds(cluster)))
+        policies = {stack.name: stack.contents.backup for stack in contents.stacks if stack.contents.backup}
+        records = {stack: self.build_record(stack, cluster, policy.to) for stack, policy in policies.items()}
+        return (*gaps(contents), *unsaved_builds(contents.workloads, records, await self.known_builds(cluster)))
 
     async def of_mounts(self, cluster: str, pins: Mapping[str, Pin]) -> tuple[Gap, ...]:
         """Only the gaps among the volumes and host paths that services mount."""

@@ -15,7 +15,7 @@ from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.model.images import is_id, with_tag
 from skep.model.json import object_at, value_at
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.stack import IMAGE_LABEL, StackService
+from skep.model.stack import StackService
 from skep.planner.render.service_spec import image_of
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text
@@ -127,15 +127,8 @@ def _faults(change: ServiceChange, services: Mapping[str, StackService]) -> Iter
 
 
 def _changed(service: StackService, change: ServiceChange) -> StackService:
-    body = service.body
     if change.count is not None:
-        body = {**body, "Mode": {"Replicated": {"Replicas": change.count}}}
+        service = replace(service, body={**service.body, "Mode": {"Replicated": {"Replicas": change.count}}})
     if change.tag is not None:
-        image = with_tag(image_of(body), change.tag)
-        task = object_at(body, "TaskTemplate")
-        body = {
-            **body,
-            "Labels": {**object_at(body, "Labels"), IMAGE_LABEL: image},
-            "TaskTemplate": {**task, "ContainerSpec": {**object_at(task, "ContainerSpec"), "Image": image}},
-        }
-    return replace(service, body=body)
+        service = service.with_image(with_tag(image_of(service.body), change.tag))
+    return service

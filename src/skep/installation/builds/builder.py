@@ -57,6 +57,7 @@ class FolderBuilder:
     builder: the setting of that name, or empty.
     again: also build the services that have a build.
     restores: the install is a rebuild, whose data must not meet newer code unasked.
+    can_load: whether the leader is to load an image from a repository.
     on_recorded: called once the record has changed.
 
     After `plan`, `staying` has the freshness of each build that stays as it is, by name.
@@ -72,6 +73,7 @@ class FolderBuilder:
         builder: str = "",
         again: bool = False,
         restores: bool = False,
+        can_load: Callable[[str], bool] = lambda _: False,
         on_recorded: Callable[[], None] = lambda: None,
     ) -> None:
         self._folder = folder
@@ -81,6 +83,7 @@ class FolderBuilder:
         self._setting = builder
         self._again = again
         self._restores = restores
+        self._can_load = can_load
         self._on_recorded = on_recorded
         self._due: list[_Due] = []
         self._address = ""
@@ -100,7 +103,10 @@ class FolderBuilder:
             source = Source(self._folder.path, build)
             record = build.record
             is_lost = record is not None and build.image not in present
-            if record and is_lost and self._is_recorded_source(build, record, source):
+            if build.image not in present and not self._again and self._can_load(build.image):
+                otherwise = ", or build it if that lacks it" if self._restores else ", since no host has it"
+                lines.append(f"{build.name}: load it from the stack's repository{otherwise}")
+            elif record and is_lost and self._is_recorded_source(build, record, source):
                 self._due.append(_Due(build, Origin(record.commit), record))
                 lines.append(f"{build.name}: build {record.tag} again from {_described(record)}, since no host has it")
                 lines += _repeat_warnings(build, record, source.ignored())
@@ -122,7 +128,7 @@ class FolderBuilder:
         if self._due:
             refusals += self._obstacles(states)
         if refusals:
-            raise RefusedError("\n".join([*refusals, "Nothing was changed."]))
+            raise RefusedError("\n".join(refusals if self._restores else [*refusals, "Nothing was changed."]))
         for due in self._due:
             lines += (f"Warning: {due.build.name}: {text}" for text in leak_warnings(self._folder.path, due.build))
         return BuildPlan([*lines, f"The builder is {self._address}."] if self._due else lines, self._address)
@@ -154,7 +160,7 @@ class FolderBuilder:
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
         if due.origin.dirty or not due.origin.commit:
-            yield f"Warning: {build.name}: no commit has this source, so a rebuild of the site cannot repeat the build"
+            yield f"Warning: {build.name}: no commit has this source, so skep cannot repeat the build without a backup"
         elif due.origin.ignored:
             yield (
                 f"Warning: {build.name}: a fresh checkout cannot repeat the build, which takes files that git ignores: "
@@ -227,6 +233,8 @@ class FolderBuilder:
             if absent := [name for name, image in images.items() if image not in ids]:
                 raise RejectedError(f"{host.address} does not have the image of {', '.join(absent)} after its build")
         except SkepError as error:
+            if self._restores:
+                raise  # the other stacks go on
             raise RejectedError(f"{error}\nNo build was recorded, and no stack was deployed.") from error
         records = {}
         for due in due_now:
@@ -249,7 +257,7 @@ class FolderBuilder:
         """Look at the source again, since the question and the hosts' steps may have taken minutes."""
         source = Source(self._folder.path, due.build)
         if due.kept and not source.equals(due.kept.commit):
-            raise RefusedError(f"{due.build.name}: the source has changed since the plan. No stack was deployed")
+            raise RefusedError(f"{due.build.name}: the source has changed since the plan. Nothing was built")
         return due if due.kept else replace(due, origin=source.origin())
 
     async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:

@@ -114,7 +114,7 @@ _SELF_EVIDENT = (Cause.NO_REPOSITORY, Cause.NO_VOLUME, Cause.UNDELETED)
 
 def has_result(action: restic.Action) -> bool:
     """Whether the outcome of a job that has succeeded is in its log."""
-    return _is_listing(action) or isinstance(action, restic.Backup | restic.Measure | restic.Prune)
+    return _is_listing(action) or isinstance(action, restic.Backup | restic.SaveBuild | restic.Measure | restic.Prune)
 
 
 def lines_needed(action: restic.Action, end: Verdict) -> int | None:
@@ -123,7 +123,7 @@ def lines_needed(action: restic.Action, end: Verdict) -> int | None:
         return None if _is_listing(action) or isinstance(action, restic.Prune) else TAIL
     if _is_incomplete(action, end):
         return None
-    return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore) else TAIL
+    return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore | restic.FetchBuild) else TAIL
 
 
 def lacks_only_deleted_files(action: restic.Action, end: Verdict, log: Sequence[LogLine]) -> bool:
@@ -311,6 +311,8 @@ def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Out
                 *sizes_of(summary),
                 part_of=part_of,
             )
+        case restic.SaveBuild(_, build):
+            return replace(build, id=str(_last(log, "summary")["snapshot_id"]))
         case restic.Measure():
             return _space(object_at(_output(log)))
         case restic.Confirm(_, draft, kind):

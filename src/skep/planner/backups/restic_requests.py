@@ -16,6 +16,7 @@ from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.backups.restic_changes import CHANGES_FOLDER, READ_CHANGES
 from skep.planner.backups.restic_tags import (
+    BUILDS,
     DUMPS,
     KIND_TAGS,
     MANUAL_TAG,
@@ -27,6 +28,7 @@ from skep.planner.backups.restic_tags import (
     STACK_TAG,
     VOLUME_TAG,
     VOLUMES,
+    build_tags,
     dump_tags,
     image_tags,
     seal_tags,
@@ -254,6 +256,8 @@ def read_volume(action: restic.Action) -> tuple[str, str] | None:
             return volume, path_of(volume)
         case restic.CopyVolume(source=source):
             return source, _SOURCE
+        case restic.SaveBuild(volume, build):
+            return volume, f"{BUILDS}/{build.stack}"
     return None
 
 
@@ -271,6 +275,9 @@ def _mounts(inputs: JobInputs) -> list[Json]:
         path = path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)
         labels = {key: literal(value) for key, value in action.labels.items()}
         mounts.append(_volume(action.volume, path, Labels=labels))
+    if isinstance(action, restic.FetchBuild):
+        path = f"{BUILDS}/{action.build.stack}"
+        mounts.append(_volume(action.volume, path, DriverConfig={"Options": {MUST_EXIST: "true"}}))
     return [*mounts]
 
 
@@ -313,6 +320,11 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
         case restic.Seal(backup):
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]
+        case restic.SaveBuild(_, build):
+            tags = [f"--tag={tag}" for tag in (*build_tags(build), origin)]
+            return ["backup", f"{BUILDS}/{build.stack}", host, "--force", *tags]
+        case restic.FetchBuild(_, build):
+            return _restore_arguments(build.id, BUILDS, read_all=True)
         case restic.ListSets(stack):
             of_stack = [STACK_TAG + stack, KIND_TAGS[SnapshotKind.DRAFT]]
             tags = of_stack if stack else [SEAL_TAG, *(KIND_TAGS[kind] for kind in PART_KINDS)]
@@ -327,11 +339,7 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
         case restic.Discard(volume):
             return ["forget", *own(volume, SnapshotKind.DRAFT), "--unsafe-allow-remove-all"]
         case restic.Restore(snapshot=snapshot, read_all=read_all):
-            # No lock, so that none of a dead node holds a restore up. SELinux labels belong to the node.
-            options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
-            overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
-            folder = DUMPS if action.is_dump else VOLUMES
-            return ["restore", f"{snapshot}:{folder}", f"--target={folder}", overwrite, *options]
+            return _restore_arguments(snapshot, DUMPS if action.is_dump else VOLUMES, read_all=read_all)
         case restic.Read(snapshot, base):
             return ["read", snapshot, *([base] if base else [])]
         case restic.ListSnapshots(volume):
@@ -344,3 +352,10 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["measure", path_of(volume)]
         case _:
             assert_never(action)
+
+
+def _restore_arguments(snapshot: str, folder: str, *, read_all: bool) -> list[str]:
+    """A restore takes no lock, so that none of a dead node holds it up. SELinux labels belong to the node."""
+    options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
+    overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
+    return ["restore", f"{snapshot}:{folder}", f"--target={folder}", overwrite, *options]

@@ -3,6 +3,7 @@
 The backup of a stack is a *set*: a snapshot for each volume, called a *part*, and a last small one, the *seal*. The
 seal's tags are the manifest that names the parts. So the repository alone tells which sets are complete.
 A dump has its own share of the manifest as tags, so that it can be restored even if its set gets no seal.
+A build has a snapshot of its own, outside of any set.
 
 See docs/reference/backup-format.md. Unknown tags and fields are ignored, so only a change of meaning needs a new
 FORMAT.
@@ -17,6 +18,7 @@ from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.database_images import server_in, writer_of
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at
 from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.saved_builds import SavedBuild
 
 FORMAT = "1"
 
@@ -24,6 +26,7 @@ FORMAT = "1"
 VOLUMES = "/volumes"
 DUMPS = "/dumps"
 SEALS = "/sets"
+BUILDS = "/builds"
 
 KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
 ORIGIN_TAG = "skep.origin="
@@ -31,6 +34,7 @@ VOLUME_TAG = "skep.volume="
 MANUAL_TAG = "skep.manual="
 POSTGRES_TAG = "skep.postgres="
 SEAL_TAG = "skep.seal"
+BUILD_TAG = "skep.build"
 STACK_TAG = "skep.stack="
 SET_TAG = "skep.set="
 _FORMAT_TAG = "skep.format="
@@ -39,6 +43,8 @@ _REASON_TAG = "skep.reason="
 _REVISION_TAG = "skep.revision="
 _HOLDS_TAG = "skep.holds="
 _IMAGE_TAG = "skep.image="
+_ARCHITECTURE_TAG = "skep.architecture="
+_LAYERS_TAG = "skep.layers="
 
 PART_KINDS = (SnapshotKind.PART, SnapshotKind.DUMP)
 
@@ -72,6 +78,18 @@ def dump_tags(backup: BackupSet) -> list[str]:
     """The tags with which a dump describes itself. It is the only part of `backup`, and has no snapshot yet."""
     [part] = backup.parts
     return [*_occasion_tags(backup), _part_tag(part), *_service_tags(backup)]
+
+
+def build_tags(build: SavedBuild) -> list[str]:
+    """The tags of a build's snapshot."""
+    return [
+        BUILD_TAG,
+        _FORMAT_TAG + FORMAT,
+        STACK_TAG + build.stack,
+        _ARCHITECTURE_TAG + build.architecture,
+        _LAYERS_TAG + build.layers,
+        *(tag for image in build.images for tag in image_tags(image)),
+    ]
 
 
 def _occasion_tags(backup: BackupSet) -> list[str]:
@@ -127,6 +145,26 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
         origin,
         tuple(sorted(sets.values(), key=lambda backup: backup.time_s)),
         dumps=_joined(filter(None, dumps)),
+        builds=tuple(sorted(filter(None, map(_build_of, entries)), key=lambda build: build.time_s)),
+    )
+
+
+def _build_of(entry: JsonObject) -> SavedBuild | None:
+    """The build that an entry holds. None for any other snapshot, and for a later format."""
+    if BUILD_TAG not in list_at(entry, "tags") or not _has_known_format(entry):
+        return None
+    cluster, origin = _cluster_and_origin(entry)
+    size_bytes, _ = sizes_of(object_at(entry, "summary"))
+    return SavedBuild(
+        stack=_value(entry, STACK_TAG),
+        images=tuple(fields["image"] for fields in _queries(entry, _IMAGE_TAG) if "image" in fields),
+        architecture=_value(entry, _ARCHITECTURE_TAG),
+        layers=_value(entry, _LAYERS_TAG),
+        id=str(entry["id"]),
+        time_s=time_of(entry["time"]),
+        cluster=cluster,
+        origin=origin,
+        size_bytes=size_bytes,
     )
 
 

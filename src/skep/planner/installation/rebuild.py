@@ -6,7 +6,7 @@ of a *set*, which is one backup of a whole stack, or of a single volume's snapsh
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from skep.model.backup_sets import BackupSet
 from skep.model.builds import readable
@@ -118,22 +118,40 @@ class RebuildFacts:
     cluster: str
     workloads: Sequence[WorkloadSpec]
     nodes: Sequence[Node]
-    missing: Sequence[Cover]
-    listings: Mapping[str, Listing]
-    holders: Mapping[str, Collection[str]]
-    partial: Mapping[str, Collection[str]]
+    missing: Sequence[Cover] = ()
+    listings: Mapping[str, Listing] = field(default_factory=dict)
+    holders: Mapping[str, Collection[str]] = field(default_factory=dict)
+    partial: Mapping[str, Collection[str]] = field(default_factory=dict)
     begun: Sequence[Fill] = ()
     at_s: float = 0.0
     now_s: float = math.inf
 
 
+def merged(findings: RebuildFacts, parts: Iterable[RebuildFacts]) -> RebuildFacts:
+    """Add the volumes and listings that were found for single stacks."""
+    for part in parts:
+        findings = replace(
+            findings,
+            missing=[*dict.fromkeys((*findings.missing, *part.missing))],
+            listings={**findings.listings, **part.listings},
+            holders={**findings.holders, **part.holders},
+            partial={**findings.partial, **part.partial},
+        )
+    return findings
+
+
+def choose_backups(findings: RebuildFacts) -> dict[str, Fill]:
+    """The backup of each missing volume that has one, without a node."""
+    sources = {cover.volume: _choose_backup(findings, cover.volume) for cover in findings.missing}
+    return {volume: source for volume, source in sources.items() if source}
+
+
 def choose_fills(findings: RebuildFacts) -> list[Fill]:
     """Choose the restores. Raises RefusedError with a line for each volume that has no backup or no node."""
-    sources = {cover.volume: _choose_backup(findings, cover.volume) for cover in findings.missing}
-    found = {volume: source for volume, source in sources.items() if source}
+    found = choose_backups(findings)
     nodes, faults = _places(findings, found)
     faults += _future_faults(findings, found.values())
-    if lacking := sources.keys() - found:
+    if lacking := {cover.volume for cover in findings.missing}.difference(found):
         faults += [_no_backup(findings, cover) for cover in findings.missing if cover.volume in lacking]
         faults.append(without_data(lacking))
     if faults:

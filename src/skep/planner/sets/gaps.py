@@ -15,9 +15,11 @@ from skep.model.builds import is_build, readable
 from skep.model.gaps import Gap, GapKind
 from skep.model.images import registry_host
 from skep.model.restic import Repository
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import NO_DATA, Pin, backup_policies, is_on_disk
 from skep.planner.backups.members import Exclusion, members_of, unsuited
+from skep.planner.builds import builds_in
 from skep.planner.stacks.objects import declared, external, references
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
@@ -60,16 +62,24 @@ def gaps(contents: ClusterContents) -> tuple[Gap, ...]:
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
 
 
-def sources(workloads: Sequence[WorkloadSpec], known: Mapping[str, KnownBuild]) -> tuple[Gap, ...]:
-    """The source of each build that the workloads name. A rebuild builds it again from there."""
-    found = []
-    for build in sorted({workload.image for workload in workloads if is_build(workload.image)}):
-        facts = known.get(build, KnownBuild(0.0))
+def unsaved_builds(
+    workloads: Sequence[WorkloadSpec], records: Mapping[str, BuildBackupRecord], known: Mapping[str, KnownBuild]
+) -> Iterator[Gap]:
+    """The builds that no repository has, with their sources. `records` has the stacks with a backup policy."""
+    for workload in (workload for workload in workloads if is_build(workload.image)):
+        record = records.get(workload.stack.stack) if workload.stack else None
+        if record and workload.image in record.loadable:
+            continue
+        facts = known.get(workload.image, KnownBuild(0.0))
         commit = f"commit {facts.commit[:12]}" if facts.commit else "the commit that builds.json records"
         detail = f"the running build is from {facts.source or 'its context'} at {commit}"
-        users = tuple(sorted(workload.name for workload in workloads if workload.image == build))
-        found.append(Gap(GapKind.SOURCE, readable(build), detail, "keep that source outside the cluster", users))
-    return tuple(found)
+        if record is None:
+            advice = "give its stack a backup policy"
+        elif record.error:
+            advice = f"fix its backup: {record.error}"
+        else:
+            advice = f"wait until skep has saved it in repository {record.repository}"
+        yield Gap(GapKind.SOURCE, readable(workload.image), detail, advice, (workload.name,))
 
 
 def destinations(contents: ClusterContents) -> dict[str, str]:
@@ -137,6 +147,7 @@ def _images(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
 def _repositories(contents: ClusterContents) -> Iterator[Gap]:
     """The repositories that lie inside the cluster. One that no policy names, such as one for moves, does not count."""
     used = {*destinations(contents).values()}
+    used |= {stack.contents.backup.to for stack in contents.stacks if stack.contents.backup and builds_in(stack)}
     for repository in contents.repositories:
         if repository.name in used and (place := _place_inside(repository, contents.addresses)):
             detail = f"it is {place}, so its backups may be lost with the cluster"

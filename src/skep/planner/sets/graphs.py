@@ -5,6 +5,7 @@ A step starts when those that it follows are done, so independent steps overlap.
 - A backup: DUMP each database, SAVE each dump, save the other VOLUMES, and SEAL the set.
 - A restore: FETCH each dump, and load it. Then fill the real VOLUMES.
 - A drill: FETCH each part, and load each dump. A service with `verify` and no dump gets a COPY on the fetched files.
+- If the stack has BUILDS, a backup then saves them, and a drill reads them.
 
 To load is to start a COPY of the service, LOAD the dump into it, VERIFY it if it has that command, and FINISH it
 with a clean stop. The copy writes to a scratch volume. Only if a restore finds no real volume on the node does it
@@ -54,7 +55,9 @@ def options_of(spec: WorkloadSpec) -> ServiceOptions:
     return spec.stack.options if spec.stack else ServiceOptions()
 
 
-def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> StoredStackTransfer:
+def with_steps(
+    stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec], *, has_builds: bool = False
+) -> StoredStackTransfer:
     """Add the steps of a transfer in which nothing fails. `services` go by their short names."""
     graph = Graph()
     begin = graph.add(StackStep.QUEUED)
@@ -65,6 +68,8 @@ def with_steps(stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]
             _restore(graph, begin, stored, services)
         case StackTransferKind.DRILL:
             _drill(graph, begin, stored.transfer.parts, services)
+    if has_builds:
+        graph.add_last(StackStep.BUILDS)
     graph.add_last(StackStep.CLEAN)
     queued, *rest = graph.steps
     return replace(stored, steps=(replace(queued, state="started"), *rest))

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet, Part, new_set_id
+from skep.model.builds import is_build
 from skep.model.databases import RECIPES, Database
 from skep.model.durations import time_text
 from skep.model.engine import Node
@@ -136,7 +137,16 @@ def with_parts_and_steps(
     volumes = volumes_request(stored, stack, items)
     size = sum(part.size_bytes or 0 for part in parts) if backup else None
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
-    return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services)
+    has_builds = _has_builds(transfer, stack, backup)
+    return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services, has_builds=has_builds)
+
+
+def _has_builds(transfer: StackTransfer, stack: CoveredStack, backup: BackupSet | None) -> bool:
+    """Whether a transfer also saves or reads builds. They go only to the policy's repository, and delay no release."""
+    if backup:
+        return transfer.kind is DRILL and any(map(is_build, backup.images.values()))
+    is_ordinary = transfer.repository == stack.policy.to and not (transfer.release or transfer.dumps_only)
+    return is_ordinary and any(is_build(spec.image) for spec in stack.services.values())
 
 
 def _loaders(stack: CoveredStack) -> dict[str, str]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import AUTO, StackPolicy
+from skep.model.builds import is_build
 from skep.model.databases import is_within, login_fault, login_variables
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
@@ -131,6 +132,7 @@ class PolicyEffects:
     databases: tuple[str, ...]
     freezes: tuple[str, ...]
     lacks_freeze: bool
+    has_builds: bool
 
 
 def policy_effects(
@@ -158,7 +160,10 @@ def policy_effects(
     unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
     databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
     notes = tuple(file_notes(data.members, specs))
-    return PolicyEffects(contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze)
+    has_builds = any(is_build(spec.image) for spec in services_of(stack, specs).values())
+    return PolicyEffects(
+        contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze, has_builds
+    )
 
 
 def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
@@ -169,6 +174,8 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
         if effects.stops:
             yield from _stop_notes(stack, effects, sizes)
         yield from _drill_notes(stack, effects, now_s)
+    elif effects.has_builds:
+        yield f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume"
     else:
         yield f"warning: the backup policy of stack {stack} covers no volume"
     for member in members:

@@ -24,17 +24,21 @@ _STEPS = {
     StackStep.INIT: ("creating repository {repository}", ""),
     StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),
     StackStep.SEAL: ("sealing the set", "seal the set, which makes it count"),
+    StackStep.BUILDS: ("saving the builds", "save the builds that repository {repository} lacks"),
     StackStep.ABORT: ("taking the way back", ""),
     StackStep.CLEAN: ("removing the jobs and scratch volumes", "remove the jobs and scratch volumes"),
 }
 """Two texts for each step: one for its progress, and one for plans."""
+
+_DRILL_STEPS = _STEPS | {StackStep.BUILDS: ("reading the builds", "read the builds that ran at the backup")}
 
 
 def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: bool = False) -> str:
     """Word a step as progress, such as `dumping shop_db`, or for a plan. Empty for a step that plans leave out."""
     transfer = stored.transfer
     service = f"{transfer.stack}_{step.service}"
-    progress_text, plan_text = _STEPS[step.kind]
+    texts = _DRILL_STEPS if transfer.kind is StackTransferKind.DRILL else _STEPS
+    progress_text, plan_text = texts[step.kind]
     template = plan_text if in_plan else progress_text
     return template.format(
         service=service,

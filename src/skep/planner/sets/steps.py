@@ -38,6 +38,9 @@ DRILL = StackTransferKind.DRILL
 HEALTHY_S = 300.0
 """The longest wait for a database that should run, and does not."""
 
+BUILDS_S = 300.0
+"""How long a sealed backup waits for its builds, and so keeps a restore waiting. They are saved anyway."""
+
 LOCKED_TRIES = round(LOCKED_S / (60 + RETRY_S))
 """How often a job is repeated while the repository is locked. Each job waits a minute for the lock."""
 
@@ -146,7 +149,12 @@ def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTran
         return _follow_volume_transfer(stored, step, facts.volume_transfer, facts.now_s)
     if facts.error:
         return Wait(facts.error, STALL_S)
-    without_job = {StackStep.QUEUED: _begin, StackStep.VOLUMES: _before_volume_transfer, StackStep.CLEAN: _clean}
+    without_job = {
+        StackStep.QUEUED: _begin,
+        StackStep.VOLUMES: _before_volume_transfer,
+        StackStep.BUILDS: _follow_builds,
+        StackStep.CLEAN: _clean,
+    }
     decide = without_job.get(step.kind, _watch_job)
     return decide(stored, step, facts)
 
@@ -253,7 +261,9 @@ def _given_up(step: StoredStep) -> StoredStep:
 def _step_failed(
     stored: StoredStackTransfer, step: StoredStep, error: str, facts: StackTransferFacts
 ) -> StoredStackTransfer:
-    """Fail the transfer at this step. A failed clean-up only ends it with a warning, since its work is done."""
+    """Fail the transfer at this step. A failure after the seal or in the clean-up is only a warning."""
+    if step.kind is StackStep.BUILDS and stored.transfer.kind is BACKUP:
+        return _done(_warned(stored, f"its builds may not be saved yet, and skep keeps trying: {error}"), step)
     if step.kind is StackStep.CLEAN:
         return _ended(_warned(stored, f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind), error)
@@ -463,6 +473,18 @@ def holds_deploys(stored: StoredStackTransfer, volume_transfer: StoredTransfer |
     # A restore would undo the migration of a release, until it starts the services again.
     is_before_start = volume_transfer is None or TransferStep.START in volume_transfer.steps
     return stored.has_left(StackStep.VOLUMES) and is_before_start
+
+
+def _follow_builds(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
+    """Wait until the stack's builds are saved, or those of a drill's set are read."""
+    job = facts.jobs.get(step.number)
+    outcome = job.outcome if job else None
+    message = describe_step(stored, step)
+    if isinstance(outcome, JobFailure):
+        return _step_failed(stored, step, f"{message}: {outcome.message}", facts)
+    if isinstance(outcome, Done):
+        return _done(_warned(stored, "; ".join(outcome.warnings)), step)
+    return Wait(message, BUILDS_S if stored.transfer.kind is BACKUP else math.inf)
 
 
 def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:

@@ -58,6 +58,7 @@ export interface BuildView {
   message: string;
   source: string;
   commit: string;
+  repository: string;
 }
 
 export interface BuildsBody {
@@ -730,12 +731,18 @@ export interface RebuildBody {
   startEmpty?: Array<string>;
   atSeconds?: number | null;
   anyVersion?: boolean;
+  images?: "set" | "folder" | null;
+  blocked?: Array<string> | null;
 }
 
 export interface RebuildView {
   restores: Array<string>;
   gaps: Array<string>;
   notes: Array<string>;
+  ran: Record<string, Record<string, string>>;
+  differences: Array<string>;
+  lackingBuilds: Array<string>;
+  blocked: Record<string, string>;
 }
 
 export interface ReceiverAnswer {
@@ -1283,7 +1290,7 @@ export interface StackServiceView {
   url: UrlView | null;
 }
 
-export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "abort" | "clean" | "done";
+export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "builds" | "abort" | "clean" | "done";
 
 export interface StackSummary {
   id: string;

@@ -1,0 +1,235 @@
+"""Saves the builds of each stack in the repository of its backup policy, and reads them in drills.
+
+A *round* lists the repository, and saves the builds that it lacks. One follows each deploy and each backup.
+`planner/backups/saved_builds.py` decides.
+"""
+
+import asyncio
+import math
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from skep.controller.builds.archives import BuildArchives, failure_of
+from skep.controller.builds.builds import Builds
+from skep.controller.loop.alarm import Alarm
+from skep.controller.repository.site_pause import SitePause
+from skep.controller.repository.stack_builds import builds_of, kept_builds
+from skep.controller.repository.stack_history import is_deploy_open, policy_of
+from skep.model.builds import readable
+from skep.model.engine import Node
+from skep.model.errors import RejectedError, SkepError, StaleTermError
+from skep.model.overview import ProblemView
+from skep.model.restic import Cause, Done, JobFailure, JobState
+from skep.model.saved_builds import BuildBackupRecord
+from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfer
+from skep.model.spec import Key, Kind
+from skep.planner.backups import saved_builds
+from skep.planner.builds import Spread
+from skep.planner.explain.object_problems import listing as joined
+from skep.store.documents import SpecDocument
+
+BACKUPS = "backups of builds"
+"""The name of this work in problems."""
+
+DEPLOY_S = 600.0
+"""The longest wait for the end of a deploy. One that never ends must not keep its builds from being saved."""
+
+HELD_S = 30.0
+"""The interval of looking whether the maintenance of hosts has ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Stack:
+    """A stack with builds and a backup policy. `named` are the builds of its services and kept revisions."""
+
+    document: SpecDocument
+    cluster: str
+    repository: str
+    named: frozenset[str]
+
+    @property
+    def name(self) -> str:
+        return self.document.key.name
+
+
+class BuildBackups:
+    """Runs the rounds of all stacks.
+
+    hold_of: says why a cluster's backups must wait, or returns "".
+    publish: replaces the problems of one source in the overview.
+    """
+
+    def __init__(
+        self,
+        builds: Builds,
+        archives: BuildArchives,
+        pause: SitePause,
+        hold_of: Callable[[str], str],
+        publish: Callable[[str, Sequence[ProblemView]], None],
+    ) -> None:
+        self._builds = builds
+        self._records = builds.backup_records
+        self._parts = builds.parts
+        self._clock = builds.parts.clock
+        self._archives = archives
+        self._pause = pause
+        self._hold_of = hold_of
+        self._publish = publish
+        self._alarm = Alarm(self._clock)
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._steps: dict[str, tuple[str, JobState]] = {}
+        """By stack, the owner of the last transfer that `follow` has seen, and the state of its step."""
+
+    async def begin(self) -> None:
+        await self._records.load()
+        await self._report()
+
+    def start(self) -> None:
+        self._parts.catalog.listeners.append(self._on_spec)
+        self._pause.listeners.append(self._alarm.ring)
+        self._records.listeners.append(self._alarm.ring)
+        self._parts.supervisor.repeat(BACKUPS, self._step, self._alarm)
+
+    def _on_spec(self, key: Key, document: SpecDocument | None) -> None:
+        if key.kind is Kind.STACK and (key.name in self._records.known or (document and builds_of(document))):
+            self._alarm.ring()
+
+    async def _stacks(self) -> dict[str, _Stack]:
+        stacks = {}
+        for cluster, documents in (await self._builds.users()).items():
+            for document in documents:
+                if policy := policy_of(document):
+                    named = await kept_builds(self._parts.catalog, document)
+                    stacks[document.key.name] = _Stack(document, cluster, policy.to, named)
+        return stacks
+
+    def _record(self, stack: _Stack) -> BuildBackupRecord:
+        return self._builds.backup_record(stack.name, stack.cluster, stack.repository)
+
+    async def _report(self) -> None:
+        """Publish the failures of the stacks that still save builds there. This also works before the term starts."""
+        problems = []
+        for name, record in [*self._records.known.items()]:
+            document = await self._parts.catalog.get(Key(Kind.STACK, name))
+            policy = policy_of(document) if document and builds_of(document) else None
+            if policy and policy.to == record.repository and (problem := saved_builds.problem_of(name, record)):
+                problems.append(problem)
+        self._publish(BACKUPS, problems)
+
+    # --- Rounds
+
+    async def _step(self) -> float:
+        """Take the round that is due first. Returns the wall time of the next step."""
+        await self._report()
+        stack = min((await self._stacks()).values(), key=self._due_s, default=None)
+        if stack is None or self._pause.is_on:
+            return math.inf
+        async with self._locks[stack.name]:
+            if (due_s := self._due_s(stack)) <= self._clock.wall_s():
+                await self._take_round(stack)
+        return due_s
+
+    def _due_s(self, stack: _Stack) -> float:
+        now_s = self._clock.wall_s()
+        due_s = saved_builds.due_s(self._record(stack), stack.named, now_s)
+        if is_deploy_open(stack.document):
+            due_s = max(due_s, stack.document.history[0].when_s + DEPLOY_S)
+        return max(due_s, now_s + HELD_S) if self._hold_of(stack.cluster) else due_s
+
+    async def _take_round(self, stack: _Stack) -> str:
+        """Take a round, and store its result. Returns its error, or ""."""
+        spread = await self._builds.look(stack.cluster, 0.0)
+        outcome = await self._save_from_any_node(stack, spread)
+        await self._archives.sweep(stack.cluster, spread.answering)
+        now_s = self._clock.wall_s()
+        if isinstance(outcome, JobFailure):
+            record = saved_builds.after_failure(self._record(stack), outcome, now_s)
+        else:
+            record = saved_builds.after_success(self._record(stack), stack.named, outcome.id, now_s)
+        await self._records.put(stack.name, record)
+        return record.error
+
+    async def _save_from_any_node(self, stack: _Stack, spread: Spread) -> Node | JobFailure:
+        """Try the nodes in turn, since not all may reach the repository or have room. Returns the one that did."""
+        failures = []
+        for node in spread.for_jobs(self._record(stack).node_id):
+            try:
+                await self._save_from(stack, spread, node)
+            except StaleTermError:
+                raise
+            except SkepError as error:
+                failures.append(failure_of(error))
+                if failures[-1].cause is Cause.LOCKED:
+                    return failures[-1]
+            else:
+                return node
+        return failures[0] if failures else JobFailure(Cause.NOT_STARTED, "no node is ready to run restic")
+
+    async def _save_from(self, stack: _Stack, spread: Spread, node: Node) -> None:
+        """Save the lacking builds that nodes have, the current ones first. Raises unless those are then saved."""
+        listing = await self._archives.listing(stack.cluster, node, stack.repository, stack.name)
+        named = stack.named.union(filter(spread.holders, saved_builds.builds_of_backups(listing)))
+        record = saved_builds.with_listing(self._record(stack), listing, stack.name, node.architecture, named)
+        await self._records.put(stack.name, record)
+        current = builds_of(stack.document)
+        holders = {build: [one for one in spread.for_jobs(node.id) if spread.has(one, build)] for build in named}
+        held = [build for build in (*sorted(current), *sorted(named - current)) if holders[build]]
+        while lacking := [build for build in held if build not in record.snapshots]:
+            holder = holders[lacking[0]][0]
+            saved = await self._archives.save(stack.cluster, holder, stack.repository, stack.name, lacking)
+            record = saved_builds.with_snapshot(record, saved)
+            await self._records.put(stack.name, record)
+            text = f"saved {joined([*map(readable, saved.images)])} in repository {stack.repository}"
+            await self._parts.event_log.announce(f"cluster/{stack.cluster}", "BuildSaved", text)
+            await self._archives.sweep(stack.cluster, [holder])
+        if lost := sorted(current.difference(record.loadable)):
+            raise RejectedError(f"no active node has {joined([*map(readable, lost)])}")
+
+    # --- Backups and drills of stacks
+
+    def follow(self, stored: StoredStackTransfer) -> JobState:
+        """The state of a transfer's step BUILDS. The first call starts its work."""
+        stack = stored.transfer.stack
+        if stack not in self._steps or self._steps[stack][0] != stored.owner:
+            self._steps[stack] = stored.owner, JobState()
+            self._parts.supervisor.spawn(f"{BACKUPS} {stack}", partial(self._serve, stored))
+        return self._steps[stack][1]
+
+    async def _serve(self, stored: StoredStackTransfer) -> None:
+        transfer = stored.transfer
+        work = self._drill if transfer.kind is StackTransferKind.DRILL else self._back_up
+        supervisor = self._parts.supervisor
+        outcome: Done | JobFailure = Done()
+        with supervisor.guard(BACKUPS, transfer.stack) as attempt:
+            outcome = await work(transfer)
+        if attempt.error:
+            supervisor.forget(BACKUPS, transfer.stack)  # the transfer reports it
+            outcome = JobFailure(Cause.OTHER, attempt.error)
+        if self._steps[transfer.stack][0] == stored.owner:
+            self._steps[transfer.stack] = stored.owner, JobState(outcome)
+
+    async def _back_up(self, transfer: StackTransfer) -> Done | JobFailure:
+        async with self._locks[transfer.stack]:
+            stack = (await self._stacks()).get(transfer.stack)
+            error = await self._take_round(stack) if stack else ""
+        return JobFailure(Cause.OTHER, error) if error else Done()
+
+    async def _drill(self, transfer: StackTransfer) -> Done:
+        """Read the snapshots that a rebuild from the set would load. A set may be older than any saved build."""
+        cluster = transfer.cluster
+        nodes = (await self._builds.look(cluster, 0.0)).for_jobs(transfer.parts[0].node_id)
+        if not nodes:
+            raise RejectedError("no node is ready to run restic")
+        async with self._locks[transfer.stack]:  # a running round may be about to save them
+            listing = await self._archives.listing(cluster, nodes[0], transfer.repository, transfer.stack)
+        unread = saved_builds.builds_of_backups(listing, transfer.set_id)
+        for saved in saved_builds.snapshots_of(listing, transfer.stack, nodes[0].architecture):
+            if unread.intersection(saved.images):
+                await self._archives.read(cluster, nodes[0], transfer.repository, saved)
+                unread.difference_update(saved.images)
+        if not unread:
+            return Done()
+        names = joined([*map(readable, sorted(unread))])
+        return Done((f"repository {transfer.repository} lacks {names}, so a rebuild from this set needs the source",))

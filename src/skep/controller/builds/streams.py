@@ -1,0 +1,56 @@
+"""Streams the archive of an image from one call of an engine into another, without holding it in memory."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import suppress
+
+from skep.model.errors import RejectedError, SkepError, StaleTermError
+from skep.planner.backups.saved_builds import layers_digest
+from skep.ports import Engine
+
+
+async def pipe(source: AsyncIterator[bytes], sink: Callable[[AsyncIterator[bytes]], Awaitable[None]]) -> None:
+    """Feed the source to the sink. An error of the source is raised, even if the sink accepts the shorter stream."""
+    source_errors: list[SkepError] = []
+
+    async def chunks() -> AsyncIterator[bytes]:
+        try:
+            async for chunk in source:
+                yield chunk
+        except SkepError as error:
+            source_errors.append(error)  # the sink would blame its own engine
+            raise
+
+    try:
+        await sink(chunks())
+    except SkepError as error:
+        if isinstance(error, StaleTermError) or not source_errors:
+            raise
+    if source_errors:
+        raise source_errors[0]
+
+
+async def load_checked(archive: AsyncIterator[bytes], engine: Engine, builds: Collection[str], layers: str) -> None:
+    """Load the archive of an image with the names `builds`, and check the digest of its layers.
+
+    The two image stores give one image different IDs, so the layers are compared. A bad copy is removed.
+    """
+    before = await engine.image_ids()
+    try:
+        await pipe(archive, engine.load_images)
+        for build in builds:
+            arrived = await engine.image(build)
+            if arrived is None or layers_digest(arrived.layers) != layers:
+                raise RejectedError(f"the image has arrived incomplete on {engine.endpoint}")
+    except StaleTermError:
+        raise
+    except SkepError:
+        with suppress(SkepError):
+            await _discard(set(builds).difference(before), engine)
+        raise
+
+
+async def _discard(builds: set[str], engine: Engine) -> None:
+    """Remove the remains of a failed load. An image that has other names was there before."""
+    for image in await engine.images():
+        if image.tags and builds.issuperset(image.tags):
+            await engine.remove_image(image)

@@ -1,0 +1,53 @@
+"""Builds in a backup repository, and the stored record of a stack's saved builds."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class SavedBuild:
+    """The snapshot of one image, which holds the files of its `docker save`. It belongs to no set.
+
+    images: its names. Services with the same source and Dockerfile share an image.
+    architecture: that of the node which has saved it, such as `x86_64`.
+    layers: a digest of its layers. Unlike its ID, that is the same in both of Docker's image stores.
+
+    A listing adds the other fields, which are as in a `Snapshot`.
+    """
+
+    stack: str
+    images: tuple[str, ...]
+    architecture: str
+    layers: str
+    id: str = ""
+    time_s: float = 0.0
+    cluster: str = ""
+    origin: str = ""
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class BuildBackupRecord:
+    """What is known about a stack's builds in the repository of its policy. Times are wall times.
+
+    A *round* lists the repository, and saves the builds that it lacks.
+
+    loadable: builds that the repository was last seen to have, for the nodes' architecture.
+    snapshots: by build, the snapshot whose job was seen to succeed. Any other may lack files.
+    named, checked_s, node_id: the stack's builds at the last good round, its time, and its node.
+    error: of the last round. It is the last of `failures` in a row, from `failing_s` to `failed_s`.
+    is_locked: that round has only met a lock.
+    """
+
+    cluster: str
+    repository: str
+    loadable: tuple[str, ...] = ()
+    snapshots: Mapping[str, str] = field(default_factory=dict)
+    named: tuple[str, ...] = ()
+    checked_s: float = 0.0
+    node_id: str = ""
+    error: str = ""
+    failures: int = 0
+    failing_s: float = 0.0
+    failed_s: float = 0.0
+    is_locked: bool = False

@@ -1,0 +1,145 @@
+"""Decides when a stack's builds are saved in its repository, which snapshot is loaded, and which are forgotten.
+
+A *round* lists the repository, and saves the builds that it lacks. `controller/builds/backups.py` runs it.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from hashlib import sha256
+
+from skep.model.builds import is_build
+from skep.model.overview import Attention, ProblemView
+from skep.model.restic import Cause, JobFailure, Listing
+from skep.model.saved_builds import BuildBackupRecord, SavedBuild
+from skep.model.sets import StackPartView, StackTransfer, StackTransferKind
+from skep.model.spec import Kind
+from skep.planner.backups.problems import LOCKED_S
+from skep.planner.backups.upkeep import DAY_S, RETRY_MAX_S
+
+FAILED = "BuildBackupFailed"
+
+RETRY_MIN_S = 30.0
+
+NEWEST_LOADABLE = 50
+"""Besides the stack's own builds, a record remembers those of this many snapshots. A folder may name one of them."""
+
+
+def layers_digest(layers: Sequence[str]) -> str:
+    """The `layers` of a `SavedBuild`. Snapshots store it, so it must never change."""
+    return sha256(" ".join(layers).encode()).hexdigest()[:16]
+
+
+# --- Listings
+
+
+def snapshots_of(listing: Listing, stack: str, architecture: str) -> list[SavedBuild]:
+    """The stack's saved builds that run on this architecture, newest first. Those of any Swarm count."""
+    return [saved for saved in reversed(listing.builds) if (saved.stack, saved.architecture) == (stack, architecture)]
+
+
+def loadable(listing: Listing, stack: str, architecture: str, named: Collection[str]) -> tuple[str, ...]:
+    """The `loadable` of a record: the `named` builds that the repository has, and its newest ones."""
+    snapshots = snapshots_of(listing, stack, architecture)
+    newest = {image for saved in snapshots[:NEWEST_LOADABLE] for image in saved.images}
+    return tuple(sorted(newest.union(image for saved in snapshots for image in saved.images if image in named)))
+
+
+def builds_of_backups(listing: Listing, set_id: str = "") -> set[str]:
+    """The builds that ran when the listed backups were taken, or the one with this ID."""
+    backups = (backup for backup in (*listing.sets, *listing.dumps) if set_id in ("", backup.id))
+    return {image for backup in backups for image in backup.images.values() if is_build(image)}
+
+
+def surplus_builds(listing: Listing, cluster: str, stack: str, named: Collection[str]) -> list[str]:
+    """The IDs of this Swarm's snapshots whose builds are neither `named` nor in the backup of any Swarm."""
+    if not all(backup.is_readable for backup in listing.sets):
+        return []  # such a seal may name any build
+    needed = builds_of_backups(listing).union(named)
+    own = cluster, listing.origin, stack
+    snapshots = (saved for saved in listing.builds if (saved.cluster, saved.origin, saved.stack) == own)
+    return [saved.id for saved in snapshots if needed.isdisjoint(saved.images)]
+
+
+# --- Records
+
+
+def due_s(record: BuildBackupRecord, named: Collection[str], now_s: float) -> float:
+    """The time of the next round: after a new build, after a failure, and once a day."""
+    if (record.failed_s or record.checked_s) > now_s:
+        return now_s  # the clock was set back
+    if record.failures:
+        return record.failed_s + min(RETRY_MAX_S, max(RETRY_MIN_S, record.failed_s - record.failing_s))
+    return record.checked_s + DAY_S if set(named) <= set(record.named) else now_s
+
+
+def with_listing(
+    record: BuildBackupRecord, listing: Listing, stack: str, architecture: str, named: Collection[str]
+) -> BuildBackupRecord:
+    """The record without the snapshots that the repository has lost, and without those that no round looks for."""
+    listed = {saved.id for saved in listing.builds}
+    snapshots = {build: id for build, id in record.snapshots.items() if id in listed and build in named}
+    return replace(record, snapshots=snapshots, loadable=loadable(listing, stack, architecture, named))
+
+
+def with_snapshot(record: BuildBackupRecord, saved: SavedBuild) -> BuildBackupRecord:
+    """The record with a snapshot that was just saved."""
+    snapshots = {**record.snapshots, **dict.fromkeys(saved.images, saved.id)}
+    return replace(record, snapshots=snapshots, loadable=tuple(sorted({*record.loadable, *saved.images})))
+
+
+def after_success(record: BuildBackupRecord, named: Collection[str], node_id: str, now_s: float) -> BuildBackupRecord:
+    """The record after a good round."""
+    kept = BuildBackupRecord(record.cluster, record.repository, record.loadable, record.snapshots)
+    return replace(kept, named=tuple(sorted(named)), checked_s=now_s, node_id=node_id)
+
+
+def after_failure(record: BuildBackupRecord, failure: JobFailure, now_s: float) -> BuildBackupRecord:
+    """The record after a failed round."""
+    if failure.cause is Cause.NO_REPOSITORY:
+        record = replace(record, loadable=(), snapshots={})
+    return replace(
+        record,
+        error=failure.message,
+        failures=record.failures + 1,
+        failing_s=record.failing_s if record.failures else now_s,
+        failed_s=now_s,
+        is_locked=failure.cause is Cause.LOCKED and not _is_reported(record),
+    )
+
+
+def as_backup(stack: str, record: BuildBackupRecord) -> StackTransfer | None:
+    """The last good round in the form of a backup. A stack without volumes has no other, and needs upkeep too."""
+    if not record.checked_s:
+        return None
+    id = f"builds-{record.checked_s:.0f}"
+    backup = StackTransfer(id, StackTransferKind.BACKUP, stack, record.cluster, record.repository)
+    return replace(backup, ended_s=record.checked_s, parts=(StackPartView("", "", node_id=record.node_id),))
+
+
+# --- Problems
+
+
+def _is_reported(record: BuildBackupRecord) -> bool:
+    """Whether the failures are a problem. One alone may come from a reboot, and a check locks for a long time."""
+    return record.failed_s - record.failing_s >= LOCKED_S if record.is_locked else record.failures > 1
+
+
+def problem_of(stack: str, record: BuildBackupRecord) -> ProblemView | None:
+    """The problem of a stack whose builds cannot be saved."""
+    if not _is_reported(record):
+        return None
+    return ProblemView(
+        id=f"{Kind.STACK}/{stack}/{FAILED}",
+        attention=Attention.NEEDS_YOU,
+        kind=Kind.STACK.value,
+        subject=stack,
+        name=stack,
+        reason=FAILED,
+        cause=f"the backup of its builds to repository {record.repository} failed",
+        cluster=record.cluster,
+        error=record.error,
+        advice="Fix the cause. skep tries again with each backup, and at least once an hour. Until then, a rebuild "
+        "may need the source.",
+        command=f"skep doctor {record.cluster}",
+        since_s=record.failing_s,
+    )

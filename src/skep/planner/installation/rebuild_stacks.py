@@ -1,0 +1,88 @@
+"""Decides with which images and services a rebuild starts each stack, and which stacks it cannot start.
+
+The folder may be ahead of the backup, as after a rollback. Its code could then migrate the restored data unasked. So
+a stack can start *as it ran*: with the images and services of its set, and the folder's configuration.
+`ran` has those images, by the services' full names.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from skep.model.builds import readable
+from skep.model.images import is_of_tag
+from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stack import StackService
+from skep.planner.backups.members import services_of
+from skep.planner.backups.records import mounted
+from skep.planner.explain.object_problems import listing
+from skep.planner.installation.rebuild import covers_of
+from skep.planner.render.service_spec import image_of
+from skep.planner.stacks.delivery import needs_of
+
+_WAYS_OUT = "Check out the folder as it was at the backup, or add --images folder"
+
+
+def as_it_ran(stack: StackSpec, ran: Mapping[str, str]) -> StackSpec:
+    """The stack with the images of its set, and without the services that the set lacks."""
+    kept = {service.name for service in stack.contents.services if f"{stack.name}_{service.name}" in ran}
+    services = []
+    for service in (service for service in stack.contents.services if service.name in kept):
+        needs = tuple(need for need in service.depends_on if need.service in kept)
+        services.append(replace(_with_recorded(service, ran[f"{stack.name}_{service.name}"]), depends_on=needs))
+    return replace(stack, contents=replace(stack.contents, services=tuple(services)))
+
+
+def _with_recorded(service: StackService, recorded: str) -> StackService:
+    """The service with the tag that ran. The deploy adds the digest, if the registry still has that."""
+    written = image_of(service.body)
+    if is_of_tag(recorded, written):
+        return service
+    tagged = recorded.partition("@")[0]
+    has_tag = ":" in tagged.rpartition("/")[2]
+    return service.with_image(tagged if has_tag and "@" not in written else recorded)
+
+
+def differences(stack: StackSpec, ran: Mapping[str, str]) -> Iterator[str]:
+    """A line for each service that differs between the folder and the set."""
+    written = {f"{stack.name}_{service.name}": service for service in stack.contents.services}
+    for name, service in written.items():
+        if name not in ran:
+            yield f"{name}: left out, because it did not exist at the backup"
+        elif (started := _with_recorded(service, ran[name])) != service:
+            old, new = readable(image_of(started.body)), readable(image_of(service.body))
+            yield f"{name}: starts with {old}, as at the backup. The folder has {new}"
+    for name in sorted(ran.keys() - written.keys()):
+        yield f"{name}: ran at the backup, and does not start, because the folder lacks it"
+
+
+def stranded_refusal(volumes: Collection[str]) -> str:
+    """The refusal for backed-up volumes that only left-out services mount, as after the renaming of a service."""
+    return f"no service that ran at the backup mounts {listing(sorted(volumes))} in this folder. {_WAYS_OUT}"
+
+
+def unsaved_refusal(builds: Collection[str]) -> str:
+    """The refusal for builds of a set that can be neither loaded nor built from the folder's record."""
+    names = listing([*map(readable, sorted(builds))])
+    return f"it ran {names} at the backup, which no repository has for these hosts, nor builds.json. {_WAYS_OUT}"
+
+
+def dependants(
+    blocked: Collection[str], stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec]
+) -> dict[str, str]:
+    """The other stacks that cannot start without the blocked ones, each with its reason.
+
+    A stack also needs the one that restores a volume which it mounts. It would otherwise create that volume empty.
+    """
+    needs = needs_of(stacks)
+    covers = covers_of(stacks, workloads)
+    for name, needed in needs.items():
+        volumes = {volume for workload in services_of(name, workloads).values() for volume in mounted(workload)}
+        needed.update(cover.stack for cover in covers if cover.volume in volumes)
+    reasons: dict[str, str] = {}
+    causes = sorted(blocked)
+    while causes:
+        cause = causes.pop(0)
+        found = [name for name in needs if cause in needs[name] and name not in (*blocked, *reasons)]
+        reasons |= dict.fromkeys(found, f"it needs stack {cause}")
+        causes += found
+    return reasons

@@ -1,0 +1,294 @@
+"""Builds in the repository of a simulated site: their backups, drills, retention and loads, and rebuilds from them."""
+
+import asyncio
+import copy
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from skep.cli.errors import CommandError
+from skep.cli.install.builds import loadable_builds
+from skep.cli.install.rebuild import Rebuilder
+from skep.cli.install.repositories import deliver_repositories
+from skep.cli.install.terminal import Terminal
+from skep.installation.surroundings import LackingBuildsError
+from skep.model.build_record import BuildRecord, encode_records, image_of
+from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
+from tests.fakes.restic import REPOSITORY, SimRepository, SimSnapshot
+from tests.sim.installation.test_rebuild import DB, WEB, Admin, new_site, retag
+
+POLICY = {"x-skep": {"backup": {"to": REPOSITORY.name, "keep": {"last": 1}}}}
+BUILT = {"build": "../../../source"}
+FILES = BUILT | {"volumes": ["uploads:/uploads"]}
+BACK = {"shop_data": ("first",), "shop_uploads": ("first",)}
+NAMES = ("shop/files", "shop/worker", "docs/web")
+
+
+def write_folder(admin: Admin, tag: str, **services: dict[str, Any]) -> None:
+    """The shop has a set, and two services with one image. The docs have a policy, and no volume."""
+    admin.folder.marker = admin.folder.marker.with_defaults(NEW_DEFAULTS)
+    shutil.rmtree(admin.folder.stacks_path)
+    services = {name: body for name, body in ({"db": DB, "files": FILES, "worker": BUILT} | services).items() if body}
+    admin.write("shop", top=POLICY | {"volumes": {"data": {}, "uploads": {}, "index": {}}}, **services)
+    admin.write("docs", top=POLICY, web=BUILT)
+    record = BuildRecord(tag, "", False, "", "", "2026-01-01T00:00:00Z")
+    (admin.folder.path / "builds.json").write_bytes(encode_records(dict.fromkeys(NAMES, record)))
+
+
+def build(admin: Admin, tag: str) -> None:
+    admin.engines[0].images |= {image_of(name, tag): f"sha256:{name.partition('/')[0]}{tag}" for name in NAMES}
+
+
+def release(admin: Admin, tag: str) -> None:
+    write_folder(admin, tag)
+    build(admin, tag)
+    admin.install()
+
+
+def transfer(admin: Admin, kind: StackTransferKind = StackTransferKind.BACKUP) -> StackTransfer:
+    admin.run(admin.site.core.sets.start(StackTransferRequest(kind, "shop", "ann")))
+    return admin.run(admin.site.core.sets.get("shop", wait_s=600))
+
+
+def wait(admin: Admin, seconds: float = 60) -> None:
+    admin.run(asyncio.sleep(seconds))
+
+
+def snapshots(admin: Admin, stack: str = "shop") -> list[SimSnapshot]:
+    return [saved for saved in admin.restic.repository.tagged(BUILD_TAG) if saved.path == f"/builds/{stack}"]
+
+
+def saved_tags(admin: Admin, stack: str = "shop") -> list[str]:
+    return sorted(str(saved.content.rows[0]).split()[0].rpartition(":")[2] for saved in snapshots(admin, stack))
+
+
+def running_tag(admin: Admin, service: str = "shop_files") -> str:
+    return admin.running_image(service).rpartition(":")[2]
+
+
+def unsaved(admin: Admin) -> list[str]:
+    checkup = admin.run(admin.site.core.doctor.examine("managers"))
+    return [gap.name for gap in checkup.gaps if gap.kind == "source"]
+
+
+def rebuilder(admin: Admin, **options: Any) -> Rebuilder:
+    return Rebuilder(admin.settings, admin.read(), Terminal(is_confirmed=True), **options)
+
+
+def begin(admin: Admin) -> None:
+    assert not deliver_repositories(admin, admin.settings)
+    release(admin, "v1")
+    admin.add_row("first")
+
+
+# --- A running site
+
+
+@pytest.fixture
+def live(tmp_path: Path) -> Iterator[Admin]:
+    with new_site(tmp_path) as admin:
+        begin(admin)
+        yield admin
+
+
+def test_each_image_is_saved_once_and_again_after_its_loss(live: Admin) -> None:
+    wait(live)
+    assert saved_tags(live) == saved_tags(live, "docs") == ["v1"]
+    assert not unsaved(live)
+    assert not [name for host in live.engines for name in host.volumes if "scratch" in name]
+    live.restart_server()
+    assert transfer(live).warning == ""
+    [saved] = snapshots(live)
+    live.restic.repository.snapshots.remove(saved)
+    assert "lacks build shop/files:v1" in transfer(live, StackTransferKind.DRILL).warning
+    transfer(live)
+    assert saved_tags(live) == ["v1"]
+
+
+def test_a_failed_save_is_a_problem_until_it_succeeds(live: Admin) -> None:
+    wait(live)
+    live.restic.repository.read_only = True
+    release(live, "v2")
+    wait(live, 400)
+    assert live.problems() == ["BuildBackupFailed"] * 2
+    assert len(unsaved(live)) == len(NAMES)
+    live.restart_server()
+    assert live.problems() == ["BuildBackupFailed"] * 2
+    live.restic.repository.read_only = False
+    wait(live, 400)
+    assert live.problems() == []
+    assert {*saved_tags(live)} == {"v1", "v2"}  # the former leader's job may have ended too
+
+
+def test_a_build_fills_no_disk_and_costs_no_set(live: Admin) -> None:
+    wait(live)
+    for host in live.engines:
+        host.builds["sha256:shopv2"] = replace(host.held_images()[0], id="sha256:shopv2", size_bytes=2**40)
+    release(live, "v2")
+    backup = transfer(live)
+    assert backup.is_complete
+    assert "free, and the copy needs" in backup.warning
+    assert saved_tags(live) == ["v1"]
+
+
+def test_a_drill_finds_a_damaged_build(live: Admin) -> None:
+    transfer(live)
+    assert transfer(live, StackTransferKind.DRILL).state == "succeeded"
+    live.restic.repository.lost_rows.update(snapshots(live)[0].content.rows)
+    assert "reading the builds: repository offsite is damaged" in transfer(live, StackTransferKind.DRILL).error
+
+
+def test_a_build_stays_while_any_swarms_seal_or_a_revision_names_it(live: Admin, monkeypatch) -> None:
+    monkeypatch.setattr(live.site.core.builds.parts.catalog, "_history", 2)
+    transfer(live)
+    repository = live.restic.repository
+    of_set = [saved for saved in repository.snapshots if BUILD_TAG not in saved.tags]
+    retag(of_set, len(of_set), ORIGIN_TAG, f"{ORIGIN_TAG}other")
+    repository.snapshots[:] = [*repository.tagged(BUILD_TAG), *of_set]
+    for tag in ("v2", "v3", "v4"):
+        release(live, tag)
+        wait(live)
+    assert saved_tags(live) == ["v1", "v2", "v3", "v4"]
+    transfer(live)
+    wait(live)
+    assert saved_tags(live) == ["v1", "v3", "v4"]
+    assert saved_tags(live, "docs") == ["v3", "v4"]
+
+
+def lose_builds(admin: Admin, tag: str) -> None:
+    for host in admin.engines:
+        host.images = {name: id for name, id in host.images.items() if not name.endswith(tag)}
+
+
+def test_builds_that_all_nodes_have_lost_return_for_a_rollback_and_by_themselves(live: Admin) -> None:
+    release(live, "v2")
+    wait(live)
+    lose_builds(live, "v1")
+    assert image_of("shop/files", "v1") in loadable_builds(live, "managers")
+    live.post("/v1/stacks/shop/rollback", {})
+    wait(live)
+    assert running_tag(live) == "v1"
+
+    live.restic.repository.cut = True
+    lose_builds(live, "v1")
+    wait(live, 200)
+    assert {*live.problems()} == {"BuildMissing"}
+    assert image_of("shop/files", "v1") not in loadable_builds(live, "managers"), "an install must build it"
+    live.restic.repository.cut = False
+    wait(live, 200)
+    assert all(image_of("shop/worker", "v1") in host.images for host in live.engines)
+    assert live.problems() == []
+
+
+# --- Rebuilds
+
+
+@pytest.fixture(scope="module")
+def saved(tmp_path_factory: pytest.TempPathFactory) -> SimRepository:
+    """The repository of a site whose shop was rolled back from v2, and then backed up."""
+    with new_site(tmp_path_factory.mktemp("lost")) as admin:
+        begin(admin)
+        release(admin, "v2")
+        admin.post("/v1/stacks/shop/rollback", {})
+        wait(admin)
+        assert transfer(admin).is_complete
+        repository = replace(copy.deepcopy(admin.restic.repository), locks=[])
+    retag(repository.snapshots, len(repository.snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}lost")
+    return repository
+
+
+@pytest.fixture
+def admin(saved: SimRepository, tmp_path: Path) -> Iterator[Admin]:
+    with new_site(tmp_path) as admin:
+        admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved)
+        admin.restic.numbers = count(10**6)
+        write_folder(admin, "v2")
+        yield admin
+        assert not admin.started_empty
+
+
+def test_a_rebuild_starts_what_ran_and_the_next_install_releases_the_folder(admin: Admin, saved, capsys) -> None:
+    admin.site.sim.world.registry["web:2"] = f"sha256:{'2' * 64}"
+    worker = BUILT | {"depends_on": ["search"], "environment": {"NEW": "yes"}}
+    write_folder(admin, "v2", db=DB | {"image": "web:2"}, worker=worker, search=WEB | {"volumes": ["index:/index"]})
+    admin.rebuild()
+    plan = capsys.readouterr().out
+    assert "shop_files: starts with build shop/files:v1, as at the backup. The folder has build shop/files:v2" in plan
+    assert "shop_search: left out" in plan
+    services = admin.site.site.swarm.services
+    assert admin.rows() == BACK
+    assert running_tag(admin) == "v1"
+    assert running_tag(admin, "docs_web") == "v2"
+    assert admin.running_image("shop_db") == f"web:1@sha256:{'1' * 64}"
+    assert services.named("shop_worker").spec["TaskTemplate"]["ContainerSpec"]["Env"] == ["NEW=yes"]
+    assert not services.find("shop_search")
+    assert admin.restic.repository == saved
+
+    admin.post("/v1/installation/resume", {})
+    wait(admin)
+    assert admin.install() == ["deploy shop", "ready shop"]
+    assert running_tag(admin) == "v2"
+    assert services.find("shop_search")
+
+
+def test_the_old_defaults_start_the_folders_images(admin: Admin, capsys) -> None:
+    admin.folder.marker = admin.folder.marker.with_defaults(OLD_DEFAULTS)
+    admin.rebuild()
+    assert running_tag(admin) == "v2"
+    assert "Warning: shop_files ran build shop/files:v1 at the backup" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("images", "tag"), [(None, "v1"), ("folder", "v2")])
+def test_a_repeated_rebuild_keeps_the_images_of_a_stack_that_is_back(admin: Admin, images, tag: str) -> None:
+    first = rebuilder(admin, images=images)
+    first.block("docs", "its build failed")
+    with pytest.raises(CommandError, match="stack/docs cannot come back:\n  its build failed"):
+        first.deliver(admin, lambda: None)
+    assert admin.rows() == BACK
+    admin.steps.clear()
+    admin.rebuild()
+    assert admin.steps == ["deploy docs", "ready docs"]
+    assert running_tag(admin) == tag
+
+
+def test_a_blocked_stack_blocks_only_those_that_need_it(admin: Admin) -> None:
+    """The database was renamed, so it would be left out with its data."""
+    write_folder(admin, "v2", db={}, postgres=DB)
+    admin.write(
+        "gallery",
+        top={"volumes": {"shop_uploads": {"external": True}}},
+        web=WEB | {"volumes": ["shop_uploads:/shop:ro"]},
+    )
+    admin.write("stats", "gallery")
+    with pytest.raises(CommandError, match=r"(?s)needs stack shop.*mounts shop_data.*needs stack gallery"):
+        admin.rebuild()
+    assert admin.steps == ["deploy docs", "ready docs"]
+
+
+@pytest.mark.parametrize("changed_tag", [BUILD_TAG, "skep.architecture="])
+def test_a_build_that_cannot_be_loaded_is_built_only_as_it_ran(admin: Admin, changed_tag: str) -> None:
+    """The repository has no builds, like one of 0.5.0, or only those of another architecture."""
+    repository = admin.restic.repository
+    retag(repository.snapshots, len(repository.snapshots), changed_tag, f"{changed_tag}other")
+    rebuild = rebuilder(admin)
+    with pytest.raises(LackingBuildsError) as lacking:
+        rebuild.deliver(admin, lambda: None)
+    assert lacking.value.images == {image_of("docs/web", "v2")}
+    build(admin, "v2")
+    with pytest.raises(CommandError, match=r"it ran build shop/files:v1.*--images folder"):
+        rebuild.deliver(admin, lambda: None)
+    assert admin.steps == ["deploy docs", "ready docs"]
+
+
+def test_a_damaged_build_fails_only_its_stack(admin: Admin) -> None:
+    admin.restic.repository.lost_rows.update(row for saved in snapshots(admin, "docs") for row in saved.content.rows)
+    with pytest.raises(CommandError, match=r"build docs/web:v2.*cannot be loaded from repository offsite"):
+        admin.rebuild()
+    assert admin.rows() == BACK
