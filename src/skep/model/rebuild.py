@@ -52,11 +52,13 @@ class Rebuild:
 
     images: by stack, the digests that its set has recorded for the tags that it starts.
     ran: by stack, all `images` of its set. A repeated request no longer reads a set that is restored.
+    choices: by stack, whose images the last request has chosen.
     """
 
     fills: tuple[Fill, ...] = ()
     images: Mapping[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
     ran: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    choices: Mapping[str, RebuildImages] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

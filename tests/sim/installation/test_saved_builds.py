@@ -19,8 +19,10 @@ from skep.cli.install.terminal import Terminal
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.build_record import BuildRecord, encode_records, image_of
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
+from skep.model.rebuild import Rebuild
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
+from skep.planner.installation.rebuild_stacks import as_it_ran, choose_images
 from tests.fakes.restic import REPOSITORY, SimRepository, SimSnapshot
 from tests.sim.installation.test_rebuild import DB, WEB, Admin, new_site, retag
 
@@ -143,6 +145,20 @@ def test_a_drill_finds_a_damaged_build(live: Admin) -> None:
     assert transfer(live, StackTransferKind.DRILL).state == "succeeded"
     live.restic.repository.lost_rows.update(snapshots(live)[0].content.rows)
     assert "reading the builds: repository offsite is damaged" in transfer(live, StackTransferKind.DRILL).error
+    assert unsaved(live) == ["build shop/files:v1", "build shop/worker:v1"]
+
+
+def test_a_backup_that_waits_for_its_builds_ends_for_a_release(live: Admin) -> None:
+    wait(live)
+    sets = live.site.core.sets
+    live.restic.holds_s["snapshots"] = 200
+    backup = live.run(sets.start(StackTransferRequest(StackTransferKind.BACKUP, "shop", "ann")))
+    wait(live, 90)
+    assert sets.records.of("shop").active.step == "builds"
+    release(live, "v2")
+    backup = sets.records.of("shop").named(backup.id)
+    assert backup.is_complete
+    assert "ended early for a deploy" in backup.warning
 
 
 def test_a_build_stays_while_any_swarms_seal_or_a_revision_names_it(live: Admin, monkeypatch) -> None:
@@ -245,15 +261,15 @@ def test_the_old_defaults_start_the_folders_images(admin: Admin, capsys) -> None
     assert "Warning: shop_files ran build shop/files:v1 at the backup" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("images", "tag"), [(None, "v1"), ("folder", "v2")])
-def test_a_repeated_rebuild_keeps_the_images_of_a_stack_that_is_back(admin: Admin, images, tag: str) -> None:
+@pytest.mark.parametrize(("images", "repeated", "tag"), [(None, "folder", "v1"), ("folder", None, "v2")])
+def test_a_repeated_rebuild_keeps_the_images_of_a_stack_that_is_back(admin: Admin, images, repeated, tag: str) -> None:
     first = rebuilder(admin, images=images)
     first.block("docs", "its build failed")
     with pytest.raises(CommandError, match="stack/docs cannot come back:\n  its build failed"):
         first.deliver(admin, lambda: None)
     assert admin.rows() == BACK
     admin.steps.clear()
-    admin.rebuild()
+    rebuilder(admin, images=repeated).deliver(admin, lambda: None)
     assert admin.steps == ["deploy docs", "ready docs"]
     assert running_tag(admin) == tag
 
@@ -292,3 +308,37 @@ def test_a_damaged_build_fails_only_its_stack(admin: Admin) -> None:
     with pytest.raises(CommandError, match=r"build docs/web:v2.*cannot be loaded from repository offsite"):
         admin.rebuild()
     assert admin.rows() == BACK
+
+
+def test_an_unreadable_repository_is_not_taken_for_one_without_builds(admin: Admin) -> None:
+    admin.restic.repository.cut = True
+    with pytest.raises(CommandError, match=r"stack/docs cannot come back:\n  cannot read repository"):
+        admin.rebuild()
+
+
+def test_an_old_image_does_not_get_its_volume_at_a_new_path(admin: Admin) -> None:
+    write_folder(admin, "v2", db=DB | {"image": "web:2", "volumes": ["data:/new"]})
+    with pytest.raises(CommandError, match="expects shop_data at /data, and the folder mounts it at /new"):
+        admin.rebuild()
+    assert not admin.rows()
+
+
+def test_surviving_volumes_need_a_choice_of_images(admin: Admin) -> None:
+    for volume in BACK:
+        admin.in_world(admin.restic.write, admin.engines[2], volume, "newer")
+    with pytest.raises(CommandError, match="its volumes have survived"):
+        admin.rebuild()
+    rebuilder(admin, images="set").deliver(admin, lambda: None)
+    assert admin.rows() == dict.fromkeys(BACK, ("newer",))
+    assert running_tag(admin) == "v1"
+
+
+def test_after_a_failed_deploy_only_the_folders_images_stay_chosen(admin: Admin) -> None:
+    written = admin.read()[0].spec
+    older, newer = ({"docs_web": image_of("docs/web", tag)} for tag in ("v0", "v1"))
+    after_at = Rebuild(ran={"docs": older}, choices={"docs": "set"})
+    assert choose_images(written, None, after_at, as_it_ran(written, newer), is_back=False) == "set"
+    after_flag = replace(after_at, choices={"docs": "folder"})
+    assert choose_images(written, None, after_flag, written, is_back=False) == "folder"
+    assert choose_images(written, "set", after_flag, written, is_back=False) == "set"
+    assert choose_images(written, None, after_flag, as_it_ran(written, older), is_back=False) == "set"

@@ -22,7 +22,7 @@ from skep.model.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError
 from skep.model.overview import ProblemView
 from skep.model.restic import Cause, Done, JobFailure, JobState
-from skep.model.saved_builds import BuildBackupRecord
+from skep.model.saved_builds import BuildBackupRecord, SavedBuild
 from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfer
 from skep.model.spec import Key, Kind
 from skep.planner.backups import saved_builds
@@ -81,6 +81,7 @@ class BuildBackups:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._steps: dict[str, tuple[str, JobState]] = {}
         """By stack, the owner of the last transfer that `follow` has seen, and the state of its step."""
+        self._deploy_ends_s: dict[str, float] = {}
 
     async def begin(self) -> None:
         await self._records.load()
@@ -94,6 +95,7 @@ class BuildBackups:
 
     def _on_spec(self, key: Key, document: SpecDocument | None) -> None:
         if key.kind is Kind.STACK and (key.name in self._records.known or (document and builds_of(document))):
+            self._deploy_ends_s[key.name] = _deploy_end_s(document) if document else 0.0
             self._alarm.ring()
 
     async def _stacks(self) -> dict[str, _Stack]:
@@ -133,9 +135,7 @@ class BuildBackups:
 
     def _due_s(self, stack: _Stack) -> float:
         now_s = self._clock.wall_s()
-        due_s = saved_builds.due_s(self._record(stack), stack.named, now_s)
-        if is_deploy_open(stack.document):
-            due_s = max(due_s, stack.document.history[0].when_s + DEPLOY_S)
+        due_s = max(saved_builds.due_s(self._record(stack), stack.named, now_s), _deploy_end_s(stack.document))
         return max(due_s, now_s + HELD_S) if self._hold_of(stack.cluster) else due_s
 
     async def _take_round(self, stack: _Stack) -> str:
@@ -190,12 +190,19 @@ class BuildBackups:
     # --- Backups and drills of stacks
 
     def follow(self, stored: StoredStackTransfer) -> JobState:
-        """The state of a transfer's step BUILDS. The first call starts its work."""
+        """The state of a transfer's step BUILDS. The first call starts its work.
+
+        A deploy waits for a running backup, so that one ends without its round.
+        """
         stack = stored.transfer.stack
         if stack not in self._steps or self._steps[stack][0] != stored.owner:
             self._steps[stack] = stored.owner, JobState()
             self._parts.supervisor.spawn(f"{BACKUPS} {stack}", partial(self._serve, stored))
-        return self._steps[stack][1]
+        _, state = self._steps[stack]
+        is_deploying = self._clock.wall_s() < self._deploy_ends_s.get(stack, 0.0)
+        if is_deploying and state.outcome is None and stored.transfer.kind is StackTransferKind.BACKUP:
+            return JobState(JobFailure(Cause.INTERRUPTED, "the backup has ended early for a deploy"))
+        return state
 
     async def _serve(self, stored: StoredStackTransfer) -> None:
         transfer = stored.transfer
@@ -227,9 +234,22 @@ class BuildBackups:
         unread = saved_builds.builds_of_backups(listing, transfer.set_id)
         for saved in saved_builds.snapshots_of(listing, transfer.stack, nodes[0].architecture):
             if unread.intersection(saved.images):
-                await self._archives.read(cluster, nodes[0], transfer.repository, saved)
+                await self._read(transfer, nodes[0], saved)
                 unread.difference_update(saved.images)
         if not unread:
             return Done()
         names = joined([*map(readable, sorted(unread))])
         return Done((f"repository {transfer.repository} lacks {names}, so a rebuild from this set needs the source",))
+
+    async def _read(self, transfer: StackTransfer, node: Node, saved: SavedBuild) -> None:
+        """Read a snapshot. After a failure, the next round saves it again, which heals a repaired repository."""
+        try:
+            await self._archives.read(transfer.cluster, node, transfer.repository, saved)
+        except RejectedError:
+            await self._records.change(saved.stack, lambda record: record and saved_builds.without(record, saved))
+            raise
+
+
+def _deploy_end_s(document: SpecDocument) -> float:
+    """The wall time until which the stack's open deploy has priority over its builds, or 0."""
+    return document.history[0].when_s + DEPLOY_S if document.history and is_deploy_open(document) else 0.0

@@ -16,10 +16,11 @@ from skep.controller.installation.rebuild_search import RebuildSearch, RecordedI
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.volume_pins import Pins
 from skep.model.backup_sets import BackupSet
+from skep.model.defaults import RebuildImages
 from skep.model.errors import RefusedError
 from skep.model.rebuild import Fill, Rebuild, RebuildRequest, RebuildView
 from skep.model.restic import JobFailure
@@ -30,6 +31,7 @@ from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
 from skep.planner.installation import rebuild_stacks
 from skep.planner.installation.rebuild import RebuildFacts
+from skep.planner.sets.choice import newest_set
 from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
@@ -45,6 +47,7 @@ class _StackPlan:
 
     stack: StackSpec
     findings: RebuildFacts
+    choice: RebuildImages
     ran: Mapping[str, str]
     differences: Sequence[str]
     images: RecordedImages
@@ -140,7 +143,7 @@ class Rebuilds:
 
         async def plan_or_block(stack: StackSpec) -> _StackPlan | None:
             try:
-                return await self._plan_stack(stack, request, search, facts, before.ran.get(stack.name, {}))
+                return await self._plan_stack(stack, request, search, facts, before)
             except RefusedError as error:
                 blocked[stack.name] = str(error)
                 return None
@@ -160,9 +163,9 @@ class Rebuilds:
         request: RebuildRequest,
         search: RebuildSearch,
         facts: RebuildFacts,
-        earlier: Mapping[str, str],
+        before: Rebuild,
     ) -> _StackPlan:
-        """Plan one stack of the folder, or raise RefusedError. `earlier` is its stored `ran`."""
+        """Plan one stack of the folder, or raise RefusedError."""
         covers = [cover for cover in plans.covers_of(request.stacks, facts.workloads) if cover.stack in request.due]
         volumes = {cover.volume for cover in covers if cover.stack == written.name}
         covers = [cover for cover in covers if cover.volume in volumes]  # another stack may cover one of them too
@@ -171,9 +174,14 @@ class Rebuilds:
         sources = plans.choose_backups(facts)
         sets = [fill.backup for fill in sources.values() if fill.backup and fill.stack == written.name]
         sets = sets[:1] or await self._restored_by_hand(search, facts, written.name)
-        ran = sets[0].images if sets else earlier
+        choice = await self._choose_images(written, request, before)
+        if choice == "set" and not sets and volumes.intersection(facts.holders):
+            sets = await self._set_of_survivor(written, request, search)
+        ran = sets[0].images if sets else before.ran.get(written.name, {})
 
-        as_it_ran = bool(ran) and await self._starts_as_it_ran(written, request, earlier)
+        as_it_ran = bool(ran) and choice == "set"
+        if as_it_ran and sets and (moved := [*rebuild_stacks.moved_mounts(sets[0], facts.workloads)]):
+            raise RefusedError("\n".join(moved))
         stack = rebuild_stacks.as_it_ran(written, ran) if as_it_ran else written
         stacks = _with_versions(request.stacks, [stack])
         workloads = self._workloads(stacks)
@@ -191,25 +199,33 @@ class Rebuilds:
         except RefusedError as error:
             advice = "\nAnother image in the folder counts only with --images folder" if as_it_ran else ""
             raise RefusedError(f"{error}{advice}") from None
-        lacking = await search.lacking_builds(stack, written)
+        lacking = await search.lacking_builds(stack, written, stacks)
         if unrecorded := lacking.difference(builds_in(written).values()):
             raise RefusedError(rebuild_stacks.unsaved_refusal(unrecorded))
         differences = [*rebuild_stacks.differences(written, ran)] if as_it_ran else []
-        return _StackPlan(stack, facts, ran, differences, images, risks, lacking)
+        return _StackPlan(stack, facts, choice, ran, differences, images, risks, lacking)
 
-    async def _starts_as_it_ran(self, written: StackSpec, request: RebuildRequest, earlier: Mapping[str, str]) -> bool:
-        """Whether the stack gets its set's images.
-
-        One that was deployed with other images than those of its `earlier` set may have migrated the data. So only
-        --images takes it back.
-        """
-        if request.images:
-            return request.images == "set"
+    async def _choose_images(self, written: StackSpec, request: RebuildRequest, before: Rebuild) -> RebuildImages:
         document = await self.catalog.get(written.key)
-        deployed = stack_of(document.spec) if document and not document.fault else None
-        if earlier and deployed and rebuild_stacks.as_it_ran(deployed, earlier) != deployed:
-            return False
-        return written.contents.defaults.rebuild_images == "set"
+        deployed = stack_of(document.spec) if document and not (document.fault or document.removed) else None
+        is_back = document is not None and current_deploy(document).succeeded
+        return rebuild_stacks.choose_images(written, request.images, before, deployed, is_back=is_back)
+
+    async def _set_of_survivor(
+        self, written: StackSpec, request: RebuildRequest, search: RebuildSearch
+    ) -> list[BackupSet]:
+        """The last set of a stack whose volumes exist, if the folder differs from it. That needs --images."""
+        policy = written.contents.backup
+        if policy is None or await self.catalog.get(written.key):
+            return []
+        listing = await search.listing(policy.to)
+        backup = (
+            None if isinstance(listing, JobFailure) else newest_set(listing, self.cluster, written.name, request.at_s)
+        )
+        refusal = rebuild_stacks.survivor_refusal(written, backup.images) if backup and backup.images else ""
+        if refusal and not request.images:
+            raise RefusedError(refusal)
+        return [backup] if backup and refusal else []
 
     def _running_transfers(self, covers: Sequence[plans.Cover]) -> dict[str, tuple[str, str]]:
         """By volume, the ID of the backup that is being read, and the command that ends this."""
@@ -272,4 +288,5 @@ def _with_choices(
         fills=(*(fill for fill in before.fills if fill.stack in others), *fills),
         images={**before.images, **{stack: images for plan in ready for stack, images in plan.images.pinned.items()}},
         ran={**before.ran, **{plan.stack.name: plan.ran for plan in ready}},
+        choices={**before.choices, **{plan.stack.name: plan.choice for plan in ready}},
     )

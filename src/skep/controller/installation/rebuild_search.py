@@ -111,18 +111,24 @@ class RebuildSearch:
             )
         return whole, frozenset({pin.node_id}) if pin else seen.has
 
-    async def lacking_builds(self, stack: StackSpec, written: StackSpec) -> set[str]:
+    async def lacking_builds(self, stack: StackSpec, written: StackSpec, stacks: Sequence[StackSpec]) -> set[str]:
         """The stack's builds that neither a node nor its repository has.
 
         The others are noted for its deploy, which loads them. So are those of the folder's `written` version.
+        Raises RefusedError if the repository cannot be read, unless it needs this one of the `stacks` to run.
         """
         lacking = {*builds_in(stack).values()}
         if lacking:
             spread = await self.builds.look(self.cluster, 0.0)
             lacking = {build for build in lacking if not spread.holders(build)}
         policy = stack.contents.backup
-        if not (lacking and policy) or isinstance(listing := await self.listing(policy.to), JobFailure):
+        if not (lacking and policy and policy.to in self.restic.repositories):
             return lacking
+        if isinstance(listing := await self.listing(policy.to), JobFailure):
+            if stack.name in plans.serving(self.restic.repositories[policy.to], stacks):
+                return lacking
+            advice = "To build from the source instead, add --build"
+            raise RefusedError(f"cannot read repository {policy.to}: {listing.message}\n{advice}")
         architecture = next(filter(is_open, self.nodes)).architecture
         found = loadable(listing, stack.name, architecture, lacking.union(builds_in(written).values()))
         record = self.builds.backup_record(stack.name, self.cluster, policy.to)

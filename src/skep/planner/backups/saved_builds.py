@@ -87,6 +87,13 @@ def with_snapshot(record: BuildBackupRecord, saved: SavedBuild) -> BuildBackupRe
     return replace(record, snapshots=snapshots, loadable=tuple(sorted({*record.loadable, *saved.images})))
 
 
+def without(record: BuildBackupRecord, saved: SavedBuild) -> BuildBackupRecord:
+    """The record without a snapshot that could not be read."""
+    lost = {build for build, id in record.snapshots.items() if id == saved.id}
+    snapshots = {build: id for build, id in record.snapshots.items() if build not in lost}
+    return replace(record, snapshots=snapshots, loadable=tuple(build for build in record.loadable if build not in lost))
+
+
 def after_success(record: BuildBackupRecord, named: Collection[str], node_id: str, now_s: float) -> BuildBackupRecord:
     """The record after a good round."""
     kept = BuildBackupRecord(record.cluster, record.repository, record.loadable, record.snapshots)

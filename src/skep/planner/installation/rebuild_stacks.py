@@ -5,11 +5,15 @@ a stack can start *as it ran*: with the images and services of its set, and the 
 `ran` has those images, by the services' full names.
 """
 
+import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.model.backup_sets import BackupSet
 from skep.model.builds import readable
+from skep.model.defaults import RebuildImages
 from skep.model.images import is_of_tag
+from skep.model.rebuild import Rebuild
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackService
 from skep.planner.backups.members import services_of
@@ -20,6 +24,24 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.delivery import needs_of
 
 _WAYS_OUT = "Check out the folder as it was at the backup, or add --images folder"
+
+
+def choose_images(
+    written: StackSpec, asked: RebuildImages | None, before: Rebuild, deployed: StackSpec | None, *, is_back: bool
+) -> RebuildImages:
+    """Whose images a stack gets. An earlier run of the rebuild may have `deployed` it.
+
+    A stack that is back stays as it is, since the command is repeated for the others. The folder's code may have
+    migrated the data even if its deploy has failed, so only the user takes that choice back.
+    """
+    ran = before.ran.get(written.name)
+    if deployed and ran:
+        is_as_it_ran = as_it_ran(deployed, ran) == deployed
+        if is_back:
+            return "set" if is_as_it_ran else "folder"
+        if not is_as_it_ran and before.choices.get(written.name) == "folder":
+            return asked or "folder"
+    return asked or written.contents.defaults.rebuild_images
 
 
 def as_it_ran(stack: StackSpec, ran: Mapping[str, str]) -> StackSpec:
@@ -60,10 +82,40 @@ def stranded_refusal(volumes: Collection[str]) -> str:
     return f"no service that ran at the backup mounts {listing(sorted(volumes))} in this folder. {_WAYS_OUT}"
 
 
+def moved_mounts(backup: BackupSet, written: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Refuse each volume that the folder mounts at a new path, for a new image. The old image might start empty."""
+    services = services_of(backup.stack, written)
+    for part in backup.parts:
+        service, _, path = part.mount.partition(":")
+        workload = services.get(service)
+        if workload is None or is_of_tag(backup.images.get(workload.name, workload.image), workload.image):
+            continue
+        targets = [posixpath.normpath(mount.target) for mount in workload.mounts if mount.source == part.volume]
+        if targets and posixpath.normpath(path) not in targets:
+            yield (
+                f"the image that {workload.name} ran at the backup expects {part.volume} at {path}, and the folder "
+                f"mounts it at {targets[0]}. {_WAYS_OUT}"
+            )
+
+
+def survivor_refusal(written: StackSpec, ran: Mapping[str, str]) -> str:
+    """The refusal for a stack whose volumes have survived, if the folder differs from its last set. Otherwise ""."""
+    if as_it_ran(written, ran) == written:
+        return ""
+    heading = (
+        "its volumes have survived, so skep cannot tell which version has written them last. Add --images folder, or "
+        "--images set for this:"
+    )
+    return "\n".join([heading, *differences(written, ran)])
+
+
 def unsaved_refusal(builds: Collection[str]) -> str:
     """The refusal for builds of a set that can be neither loaded nor built from the folder's record."""
     names = listing([*map(readable, sorted(builds))])
-    return f"it ran {names} at the backup, which no repository has for these hosts, nor builds.json. {_WAYS_OUT}"
+    return (
+        f"it ran {names} at the backup, which no repository has for these hosts. To build that again, restore the "
+        "version of builds.json with that tag, and check out the commit that it records. Or add --images folder"
+    )
 
 
 def dependants(
