@@ -224,6 +224,7 @@ class Request:
     def headers(self) -> Mapping[str, str]:
         is_tar = self.data is not None and not isinstance(self.data, bytes)
         headers = {"Content-Type": "application/x-tar" if is_tar else "application/json"}
+        headers["Accept-Encoding"] = "identity"  # Docker would gzip a container's files, on one core
         if self.registry_auth:
             headers["X-Registry-Auth"] = self.registry_auth
         return headers

@@ -1,4 +1,4 @@
-"""The leader's background work for builds: starts copies, reports problems, and retries tasks that lacked a build."""
+"""The leader's background work for builds: starts copies and loads, reports problems, and retries tasks."""
 
 import math
 from collections.abc import Callable, Sequence

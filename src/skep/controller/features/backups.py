@@ -87,19 +87,20 @@ class BackupFeature(Feature):
         self.last_good = self._problems.last_good
         self.gaps = self._gap_finder(core)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
-        retentions = Retentions(core.catalog, policies, core.stack_records, records, jobs, events, clock, world.rng)
-        self._upkeep = Upkeep(
-            repositories,
-            policies,
-            records,
-            core.builds.backup_records,
-            retentions,
-            jobs,
-            events,
-            core.supervisor,
-            clock,
-        )
+        self._upkeep = self._build_upkeep(core)
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
+
+    def _build_upkeep(self, core: Core) -> Upkeep:
+        policies = self.policies
+        records = core.pins.transfers
+        events = core.event_log
+        builds = core.builds.backup_records
+        retentions = Retentions(
+            core.catalog, policies, core.stack_records, records, self.jobs, events, core.clock, core.world.rng
+        )
+        return Upkeep(
+            self._repositories, policies, records, builds, retentions, self.jobs, events, core.supervisor, core.clock
+        )
 
     def _gap_finder(self, core: Core) -> GapFinder:
         has_folder = core.options.installed is not None

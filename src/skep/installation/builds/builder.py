@@ -104,7 +104,7 @@ class FolderBuilder:
             record = build.record
             is_lost = record is not None and build.image not in present
             if build.image not in present and not self._again and self._can_load(build.image):
-                otherwise = ", or build it if that lacks it" if self._restores else ", since no host has it"
+                otherwise = ", or else build it" if self._restores else ", since no host has it"
                 lines.append(f"{build.name}: load it from the stack's repository{otherwise}")
             elif record and is_lost and self._is_recorded_source(build, record, source):
                 self._due.append(_Due(build, Origin(record.commit), record))

@@ -71,7 +71,8 @@ def differences(stack: StackSpec, ran: Mapping[str, str]) -> Iterator[str]:
         if name not in ran:
             yield f"{name}: left out, because it did not exist at the backup"
         elif (started := _with_recorded(service, ran[name])) != service:
-            old, new = readable(image_of(started.body)), readable(image_of(service.body))
+            old = readable(image_of(started.body))
+            new = readable(image_of(service.body))
             yield f"{name}: starts with {old}, as at the backup. The folder has {new}"
     for name in sorted(ran.keys() - written.keys()):
         yield f"{name}: ran at the backup, and does not start, because the folder lacks it"
