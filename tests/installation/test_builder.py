@@ -247,6 +247,8 @@ async def test_one_refusal_names_all_obstacles(project: Project, monkeypatch: py
 async def test_a_lost_build_that_a_repository_has_needs_no_source(project: Project) -> None:
     project.wipe()
     shutil.rmtree(project.dockerfile.parent)
+    with pytest.raises(RefusedError, match="Its source is missing"):
+        await project.install()
     assert "shop/web: load it" in await project.install(can_load=lambda _: True)
     assert not project.network.hosts[A].images
 

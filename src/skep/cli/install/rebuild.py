@@ -37,8 +37,8 @@ _RESUME = (
 )
 _REHEARSED = "If this is a rehearsal, do none of that. To end it, erase its hosts and this copy of the folder."
 _AS_IT_RAN = (
-    "The stacks start as they ran at the backup, and the next deploy releases the folder's versions. To start those "
-    "on the restored data now, add --images folder."
+    "The stacks start as they ran at the backup. The next deploy releases the folder's versions, even one that you had "
+    "rolled back, so revert that in the folder. To start them on the restored data now, add --images folder."
 )
 _REPEAT = "Fix the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
 

@@ -173,6 +173,8 @@ class FolderBuilder:
         source = Source(self._folder.path, build)
         if record.dirty or not record.commit:
             cause = f"Its source was {_described(record)}. Put that source into {place}, and add --build"
+        elif is_path(build.context) and not local_path(self._folder.path, build.context).is_dir():
+            cause = f"Its source is missing: clone it to {place}, and check out commit {record.commit}"
         elif record.keys != self._keys(build):
             cause = "Its `build` keys or Dockerfile have changed. Put them back, or add --build to take the new ones"
         elif changes := source.differences("HEAD"):
