@@ -16,6 +16,7 @@ from skep.cli.install.builds import loadable_builds
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
+from skep.controller.builds import backups
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.build_record import BuildRecord, encode_records, image_of
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
@@ -112,6 +113,20 @@ def test_each_image_is_saved_once_and_again_after_its_loss(live: Admin) -> None:
     assert "lacks build shop/files:v1" in transfer(live, StackTransferKind.DRILL).warning
     transfer(live)
     assert saved_tags(live) == ["v1"]
+
+
+def test_the_builds_of_an_earlier_version_are_saved_some_time_after_the_upgrade(live: Admin, monkeypatch) -> None:
+    monkeypatch.setattr(backups, "UPGRADED_S", 200)
+    wait(live)
+    live.restic.repository.snapshots.clear()
+    records = live.site.core.builds.backup_records
+    records.listeners.clear()
+    live.run(records.put("docs", None))
+    live.restart_server()
+    wait(live, 150)
+    assert saved_tags(live, "docs") == []
+    wait(live, 150)
+    assert saved_tags(live, "docs") == ["v1"]
 
 
 def test_a_failed_save_is_a_problem_until_it_succeeds(live: Admin) -> None:

@@ -36,6 +36,9 @@ BACKUPS = "backups of builds"
 DEPLOY_S = 600.0
 """The longest wait for the end of a deploy. One that never ends must not keep its builds from being saved."""
 
+UPGRADED_S = 3600.0
+"""The delay of the first round for a stack that an earlier version has deployed. An upgrade itself starts no job."""
+
 HELD_S = 30.0
 """The interval of looking whether the maintenance of hosts has ended."""
 
@@ -82,6 +85,8 @@ class BuildBackups:
         self._steps: dict[str, tuple[str, JobState]] = {}
         """By stack, the owner of the last transfer that `follow` has seen, and the state of its step."""
         self._deploy_ends_s: dict[str, float] = {}
+        """The `_deploy_end_s` of each stack that has changed in this term."""
+        self._began_s = self._clock.wall_s()
 
     async def begin(self) -> None:
         await self._records.load()
@@ -136,6 +141,8 @@ class BuildBackups:
     def _due_s(self, stack: _Stack) -> float:
         now_s = self._clock.wall_s()
         due_s = max(saved_builds.due_s(self._record(stack), stack.named, now_s), _deploy_end_s(stack.document))
+        if stack.name not in self._records.known and stack.name not in self._deploy_ends_s:
+            due_s = max(due_s, self._began_s + UPGRADED_S)
         return max(due_s, now_s + HELD_S) if self._hold_of(stack.cluster) else due_s
 
     async def _take_round(self, stack: _Stack) -> str:
