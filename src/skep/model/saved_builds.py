@@ -23,7 +23,6 @@ class SavedBuild:
     time_s: float = 0.0
     cluster: str = ""
     origin: str = ""
-    size_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

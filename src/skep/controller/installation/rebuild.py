@@ -31,6 +31,7 @@ from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
 from skep.planner.installation import rebuild_stacks
 from skep.planner.installation.rebuild import RebuildFacts
+from skep.planner.render.stack_service import origin_of
 from skep.planner.sets.choice import newest_set
 from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.volumes.sites import pin_to
@@ -96,7 +97,8 @@ class Rebuilds:
             facts = plans.merged(replace(facts, workloads=self._workloads(stacks)), (plan.findings for plan in ready))
             fills = plans.choose_fills(facts)
             covers = plans.covers_of([plan.stack for plan in ready], facts.workloads)
-            await self._allow_empty_start({cover.volume for cover in covers} & {*request.empty} - facts.holders.keys())
+            emptied = {cover.volume for cover in covers}.intersection(request.empty)
+            await self._allow_empty_start(emptied - facts.holders.keys())
             await self._pin_found(facts)
             await self.documents.put(self.cluster, _with_choices(before, request, ready, fills))
         return replace(self._view(stacks, facts, ready, fills), blocked=blocked)
@@ -184,7 +186,8 @@ class Rebuilds:
             raise RefusedError("\n".join(moved))
         stack = rebuild_stacks.as_it_ran(written, ran) if as_it_ran else written
         stacks = _with_versions(request.stacks, [stack])
-        workloads = self._workloads(stacks)
+        own = self._workloads([stack])
+        workloads = [*(other for other in facts.workloads if origin_of(other).stack != stack.name), *own]
         kept_covers = plans.covers_of(stacks, workloads)
         facts = replace(facts, workloads=workloads, missing=[cover for cover in facts.missing if cover in kept_covers])
         if stranded := sources.keys() - {cover.volume for cover in facts.missing}:
@@ -192,7 +195,7 @@ class Rebuilds:
 
         fills = plans.choose_fills(facts)
         plans.require_same(fills, running)
-        images = await search.images(sets, self._workloads([stack]))
+        images = await search.images(sets, own)
         own_fills = [fill for fill in fills if fill.stack == stack.name]
         try:
             risks = plans.check_versions(own_fills, facts, images.by_service, any_version=request.any_version)

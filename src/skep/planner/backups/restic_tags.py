@@ -154,7 +154,6 @@ def _build_of(entry: JsonObject) -> SavedBuild | None:
     if BUILD_TAG not in list_at(entry, "tags") or not _has_known_format(entry):
         return None
     cluster, origin = _cluster_and_origin(entry)
-    size_bytes, _ = sizes_of(object_at(entry, "summary"))
     return SavedBuild(
         stack=_value(entry, STACK_TAG),
         images=tuple(fields["image"] for fields in _queries(entry, _IMAGE_TAG) if "image" in fields),
@@ -164,7 +163,6 @@ def _build_of(entry: JsonObject) -> SavedBuild | None:
         time_s=time_of(entry["time"]),
         cluster=cluster,
         origin=origin,
-        size_bytes=size_bytes,
     )
 
 
