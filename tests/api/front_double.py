@@ -23,6 +23,7 @@ from skep.model.lifecycle import Verb
 from skep.model.logs import LogOptions
 from skep.model.nodes import DrainMove
 from skep.model.overview import Overview, ProblemView
+from skep.model.remarks import as_notes
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.urls import UrlView
@@ -293,7 +294,7 @@ class FrontDouble:
         self._ask(by)
         view = await self.view(key)
         del self.shown[key]
-        return ChangeView(str(key), "freed", view.generation, notes=self.volumes.change.notes)
+        return ChangeView(str(key), "freed", view.generation, remarks=as_notes(self.volumes.change.notes))
 
     async def retry(self, key: Key, by: Caller) -> ChangeView:
         self._ask(by)
@@ -478,7 +479,7 @@ class FrontDouble:
             f"workload/{name}",
             "configured" if before else "created",
             (action,),
-            ("waits for a node",),
+            remarks=as_notes(["waits for a node"]),
             changed=(f"Count {before.desired} -> {count}",) if before else (),
             effects=_effects(before.desired if before else 0, count),
         )

@@ -10,6 +10,7 @@ from skep.cli.client import Client
 from skep.cli.errors import ServerRefusalError
 from skep.model.commit import CommitInfo
 from skep.model.errors import NotReadyError, SkepError, UnavailableError
+from skep.model.remarks import Remark
 from skep.model.source import (
     SourcePause,
     SourcePlanView,
@@ -121,12 +122,14 @@ def test_the_texts_of_a_commit_stay_text(shell: Shell, front: FrontDouble) -> No
     commit, fault = replace(NEW, subject="Release\x1b[2J\n2"), "stacks/wiki/compose.yaml:3: unknown key\x07 imge"
     stacks = (*STACKS, SourceStackView("wiki", SyncState.FAILED, NEW.id, fault))
     front.source.states = deque([replace(FAILED, commit=commit, stacks=stacks, needs_install=("machines.yaml",))])
-    change = PlanView("stack/shop", "configured", notes=("it is backed up first",), changed=("image: 1 -> 2",))
+    change = PlanView(
+        "stack/shop", "configured", remarks=(Remark("it is backed up first"),), changed=("image: 1 -> 2",)
+    )
     plans = (
-        SourceStackPlan("shop", SyncAction.DEPLOY, change, notes=("this replaces\ra change by hand",)),
+        SourceStackPlan("shop", SyncAction.DEPLOY, change, remarks=(Remark("this replaces\ra change by hand"),)),
         SourceStackPlan("wiki", SyncAction.FAIL, faults=(fault,)),
     )
-    front.source.planned = SourcePlanView("main", commit, plans, notes=("the source is paused",))
+    front.source.planned = SourcePlanView("main", commit, plans, remarks=(Remark("the source is paused"),))
     status, plan = shell.skep("source", "status"), shell.skep("source", "plan")
     check_golden("source", f"{status.out}\n{plan.out}{plan.err}")
 

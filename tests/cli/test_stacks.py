@@ -13,6 +13,7 @@ from skep.cli import parser, polling, stack_tables, wait
 from skep.cli.commands.stack_deploy import render
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
+from skep.model.remarks import Remark
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
@@ -77,7 +78,7 @@ class StackFront(FrontDouble):
         if request.command != "delete":
             return await super().of_command(key, request)
         services = tuple(ServicePlanView(one.id, "removed") for one in (await self.view(key)).members)
-        return (PlanView(str(key), "removed", stack=StackPlanView(services, notes=(STACK_REMOVED,))),)
+        return (PlanView(str(key), "removed", stack=StackPlanView(services, remarks=(Remark(STACK_REMOVED),))),)
 
     async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
         return (UnmanagedStackView("blog\x1b", "eu", 2, "eu/blog\x1b", "skep stack deploy -c FILE 'blog\x1b' --adopt"),)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.output import INDENT, Table, emit, flush, note_line, plain, show
+from skep.cli.output import INDENT, Table, emit, flush, plain, remark_lines, show
 from skep.cli.schedule_tables import planned_run
 from skep.cli.stack_tables import name_lines, plan_lines
 from skep.cli.wait import goals, wait_for
@@ -73,7 +73,7 @@ def _may_exist(change: Change) -> bool:
 
 
 def _notes(change: Change) -> list[str]:
-    return [INDENT + note_line(note) for note in change.get("notes", ())]
+    return [INDENT + line for line in remark_lines(change)]
 
 
 def _needs_total(found: Sequence[Change]) -> bool:

@@ -5,7 +5,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from shutil import get_terminal_size
@@ -13,7 +13,8 @@ from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
 from skep.cli.errors import CommandError
-from skep.model.phrases import NEXT_TRY, WARNING
+from skep.model.phrases import NEXT_TRY
+from skep.model.remarks import Remark, Severity
 from skep.model.user_text import plain as plain  # noqa: PLC0414 - commands take it from here
 
 Given = TypeVar("Given")
@@ -354,7 +355,18 @@ def _yaml_character(char: str) -> str:
     return f"\\U{ord(char):08x}"
 
 
-def note_line(note: str) -> str:
-    """A note of a plan as a line, which begins with `Note:` or `Warning:`."""
-    warning = WARNING.read(note)
-    return plain(f"Warning: {warning['text']}" if warning else f"Note: {note}")
+def remark_line(remark: Remark) -> str:
+    """A remark of a plan as a line, which begins with its severity, such as `Warning:`."""
+    return plain(f"{remark.severity.capitalize()}: {remark.text}")
+
+
+def remarks_of(view: Mapping[str, Any]) -> list[Remark]:
+    """The remarks of a response. Some views, and all those of older servers, have only `notes`."""
+    if "remarks" not in view:
+        return [Remark.parse(note) for note in view.get("notes", ())]
+    return [Remark(remark["text"], Severity(remark["severity"])) for remark in view["remarks"]]
+
+
+def remark_lines(view: Mapping[str, Any]) -> list[str]:
+    """A line for each remark of a response."""
+    return [remark_line(remark) for remark in remarks_of(view)]

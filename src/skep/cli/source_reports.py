@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterator
 
 from skep.cli.changes import details
-from skep.cli.output import INDENT, age, note_line, plain, show_whole
+from skep.cli.output import INDENT, age, plain, remark_line, remark_lines, remarks_of, show_whole
 from skep.cli.source_tables import short, stack_table, state_text
 from skep.cli.tables import View
 from skep.model.durations import duration_text
-from skep.model.phrases import WARNING
+from skep.model.remarks import Severity
 
 
 def status_lines(view: View) -> Iterator[str]:
@@ -35,17 +35,17 @@ def plan_lines(plan: View) -> Iterator[str]:
         ("Branch", plan["branch"]),
         ("Commit", _commit_text(plan["commit"])),
         ("To do", _install_advice(plan)),
-        *(("Note", note) for note in plan["notes"] if not WARNING.read(note)),
+        *(("Note", remark.text) for remark in remarks_of(plan) if remark.severity is Severity.NOTE),
     )
-    yield from (note_line(note) for note in plan["notes"] if WARNING.read(note))
+    yield from (remark_line(remark) for remark in remarks_of(plan) if remark.severity is not Severity.NOTE)
     yield ""
     for stack in plan["stacks"]:
         yield plain(f"stack/{stack['name']}: {stack['action']}")
         if stack["plan"]:
             yield from details(stack["plan"])
         yield from (INDENT + plain(fault) for fault in stack["faults"])
-        notes = (*(stack["plan"]["notes"] if stack["plan"] else ()), *stack["notes"])
-        yield from (INDENT + note_line(note) for note in notes)
+        remarks = (*remark_lines(stack["plan"] or {}), *remark_lines(stack))
+        yield from (INDENT + line for line in remarks)
     if not plan["stacks"]:
         yield "The commit has no stacks."
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from skep.cli import tables
 from skep.cli.domain_lines import outage_text
-from skep.cli.output import INDENT, Table, localised, moment, note_line, plain
+from skep.cli.output import INDENT, Table, localised, moment, plain, remark_lines
 from skep.cli.schedule_tables import planned_run
 from skep.cli.tables import View, service_state
 from skep.model.builds import readable
@@ -29,7 +29,7 @@ def plan_lines(plan: View) -> list[str]:
     for row, entry in zip(aligned, (*objects, *plan["services"]), strict=True):
         fields = [line for field in entry["fields"] for line in field_lines(field)]
         lines += [row.removesuffix("  -").rstrip(), *(INDENT + plain(line) for line in fields)]
-    return [INDENT + line for line in (*lines, *map(note_line, plan["notes"]), _totals(plan))]
+    return [INDENT + line for line in (*lines, *remark_lines(plan), _totals(plan))]
 
 
 def _object_effect(entry: View) -> str:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from skep.cli.output import Table, age, moment, note_line, plain
+from skep.cli.output import Table, age, moment, plain, remark_lines
 from skep.model.durations import duration_text
 from skep.model.sizes import size_text
 
@@ -242,6 +242,6 @@ def plan_lines(plan: View) -> list[str]:
     lines = (
         *(f"Warning: {text}" for text in plan["losses"]),
         *(f"- {text}" for text in plan["steps"]),
-        *map(note_line, plan["notes"]),
+        *remark_lines(plan),
     )
     return [*map(plain, lines)]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from skep.model.commit import CommitInfo
+from skep.model.remarks import Remarked
 from skep.model.views import PlanView
 from skep.model.volumes import VolumeSwap
 
@@ -131,7 +132,7 @@ class SyncAction(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class SourceStackPlan:
+class SourceStackPlan(Remarked):
     """The effect of a sync on a stack. `faults` explain `fail`.
 
     `plan` is null unless the stack is deployed or removed, or its deploy is held for a user to read.
@@ -141,11 +142,10 @@ class SourceStackPlan:
     action: SyncAction
     plan: PlanView | None = None
     faults: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class SourcePlanView:
+class SourcePlanView(Remarked):
     """The effects of a sync of `commit`. `hold` is the reason why none of them would happen, or empty."""
 
     branch: str
@@ -153,7 +153,6 @@ class SourcePlanView:
     stacks: tuple[SourceStackPlan, ...] = ()
     hold: str = ""
     needs_install: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
 
 
 # --- The stored state

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.nodes import DrainMove
+from skep.model.remarks import Remarked
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -245,7 +246,7 @@ class StackTotalsView:
 
 
 @dataclass(frozen=True, slots=True)
-class StackPlanView:
+class StackPlanView(Remarked):
     """The effects of deploying a stack, compared with the live cluster. `restores` is the generation that a rollback
     returns to, or 0. `plainEngine`: the cluster is not a Swarm. `unreachable`: the cluster did not respond, so the
     restarts are unknown. `backsUp`: the stack is backed up before the deploy starts."""
@@ -253,7 +254,6 @@ class StackPlanView:
     services: tuple[ServicePlanView, ...] = ()
     objects: tuple[ObjectPlanView, ...] = ()
     totals: StackTotalsView = StackTotalsView()
-    notes: tuple[str, ...] = ()
     restores: int = 0
     plain_engine: bool = False
     unreachable: bool = False
@@ -283,7 +283,7 @@ class PositionView:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanView:
+class PlanView(Remarked):
     """The plan for one object. `change` is created, configured, unchanged, removed, paused, resumed, restarted, stopped
     or started. `changed`, `fields` and `effects` are the same as in the ChangeView of an apply, and so is `stack`,
     which is null for other kinds.
@@ -297,7 +297,6 @@ class PlanView:
     key: str
     change: str
     actions: tuple[ActionView, ...] = ()
-    notes: tuple[str, ...] = ()
     changed: tuple[str, ...] = ()
     fields: tuple[FieldView, ...] = ()
     effects: tuple[EffectView, ...] = ()
@@ -310,11 +309,11 @@ class PlanView:
 
 
 @dataclass(frozen=True, slots=True)
-class ChangeView:
+class ChangeView(Remarked):
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
     values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
     `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files.
-    `notes` say on which server a group lives, and warn about its hosts and pinned data.
+    `remarks` say on which server a group lives, and warn about its hosts and pinned data. `notes` has them as texts.
     `nextRunSeconds` and `nextRunsSeconds` are as in PlanView."""
 
     key: str
@@ -325,7 +324,6 @@ class ChangeView:
     effects: tuple[EffectView, ...] = ()
     stack: StackPlanView | None = None
     rotated: tuple[ObjectPlanView, ...] = ()
-    notes: tuple[str, ...] = ()
     next_run_s: float = 0.0
     next_runs_s: tuple[float, ...] = ()
 

@@ -51,6 +51,7 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "remarks": [],
                 "nextRunSeconds": 0.0,
                 "nextRunsSeconds": [],
             }

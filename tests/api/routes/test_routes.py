@@ -72,6 +72,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "remarks": [],
                 "nextRunSeconds": 0,
                 "nextRunsSeconds": [],
             },
@@ -85,6 +86,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "remarks": [],
                 "nextRunSeconds": 0,
                 "nextRunsSeconds": [],
             },
@@ -126,6 +128,7 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
                 }
             ],
             "notes": ["waits for a node"],
+            "remarks": [{"text": "waits for a node", "severity": "note"}],
             "changed": [],
             "fields": [],
             "effects": [effect("create", 1)],

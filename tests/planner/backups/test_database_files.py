@@ -41,7 +41,7 @@ def notes(spec: StackSpec) -> str:
     """Those of the stack's policy, and of the volume's own."""
     effects = policy_effects("st", spec.contents, specs(spec), {})
     assert effects
-    return "\n".join((*set_notes("st", effects, {}, 0), *policy_notes(["st_data"], [], specs(spec), 0)))
+    return "\n".join(map(str, (*set_notes("st", effects, {}, 0), *policy_notes(["st_data"], [], specs(spec), 0))))
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_d
 
 def test_a_plan_warns_of_another_major_version_of_postgresql() -> None:
     before = specs(stack("postgres:17"))
-    [note] = upgrade_notes(before, specs(stack("postgres:18", "/var/lib/postgresql")))
+    [note] = map(str, upgrade_notes(before, specs(stack("postgres:18", "/var/lib/postgresql"))))
     assert "PostgreSQL 18 cannot read the files of 17 in volume st_data" in note
     assert not [*upgrade_notes(before, specs(stack("postgres:17.5")))]
 

@@ -58,7 +58,7 @@ def test_a_volume_with_one_copy_is_accepted() -> None:
 
 
 def notes(before: list[WorkloadSpec], after: list[WorkloadSpec]) -> list[str]:
-    return list(policy_notes({"data"}, before, after, 0))
+    return list(map(str, policy_notes({"data"}, before, after, 0)))
 
 
 def test_a_plan_names_the_next_backup_and_its_outage() -> None:

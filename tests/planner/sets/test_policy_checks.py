@@ -104,7 +104,7 @@ def test_a_service_stops_for_the_volume_of_a_job_that_it_depends_on() -> None:
 def test_a_recipe_announces_its_first_drills() -> None:
     def notes(spec: StackSpec) -> str:
         unscheduled = replace(spec.contents, backup=replace(promise(spec).policy, drill=""))
-        return str([*set_notes("st", promise(replace(spec, contents=unscheduled)), {}, 0)])
+        return str([*map(str, set_notes("st", promise(replace(spec, contents=unscheduled)), {}, 0))])
 
     commands = SHOP[SHOP.index("      dump_of") : SHOP.index("      verify")]
     with_recipe = notes(shop(commands, "      database: postgres\n"))
@@ -121,11 +121,11 @@ def test_only_a_swarm_has_sets() -> None:
 def test_a_health_check_may_come_from_the_image() -> None:
     spec = shop(CHECK, "")
     assert faults(spec) == []
-    assert "health check of st_db. If its image has none" in [*set_notes("st", promise(spec), {}, 0)][-1]
+    assert "health check of st_db. If its image has none" in [*map(str, set_notes("st", promise(spec), {}, 0))][-1]
 
 
 def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
-    assert [*set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)] == [
+    assert [*map(str, set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0))] == [
         "stack st is backed up to offsite every day at 03:00 UTC, and before each new image. No service stops for it",
         "each backup holds st_data, st_uploads. From the next backup on, only these are kept: daily 7",
         "a drill tests the restore every Sunday at 05:00 UTC",
@@ -141,7 +141,9 @@ def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
 def test_the_plan_names_and_estimates_the_stop() -> None:
     worker = "  worker: {image: web, depends_on: [web]}\n"
     stopping = promise(shop(f"volumes:\n  data:\n  uploads: {RUNNING}", f"{worker}volumes: {{data: , uploads: }}"))
-    unknown, small, large = ("\n".join(set_notes("st", stopping, {"st_uploads": n}, 0)) for n in (None, 1, 2**40))
+    unknown, small, large = (
+        "\n".join(map(str, set_notes("st", stopping, {"st_uploads": n}, 0))) for n in (None, 1, 2**40)
+    )
     assert "each backup stops st_web, st_worker, for at most 10m" in unknown
     assert ("takes about" in unknown, "takes about" in small) == (False, True)
     assert ("pass its deadline" in small, "pass its deadline" in large) == (False, True)
@@ -149,7 +151,7 @@ def test_the_plan_names_and_estimates_the_stop() -> None:
 
 def test_the_plan_names_what_is_no_longer_covered() -> None:
     def notes(new: PolicyEffects | None) -> str:
-        return "".join(leaving_notes("st", promise(shop()), new, []))
+        return "".join(map(str, leaving_notes("st", promise(shop()), new, [])))
 
     assert notes(promise(shop())) == ""
     assert "stack st is no longer backed up" in notes(None)
@@ -173,7 +175,7 @@ def test_one_note_covers_freezes_and_releases(can_freeze: bool, told: str, stops
     contents = replace(spec.contents, backup=replace(promise(spec).policy, while_="frozen", before_release="auto"))
     effects = policy_effects("st", contents, workloads_of(spec, ""), {}, can_freeze=can_freeze)
     assert effects
-    first, *others = set_notes("st", effects, {}, 0)
+    first, *others = map(str, set_notes("st", effects, {}, 0))
     assert told in first
     assert "new image" not in str(others)
     assert effects.stops == stops

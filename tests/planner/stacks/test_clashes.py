@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from skep.model.delivery import DeliveryView
+from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import needs_of, waves
@@ -76,7 +77,7 @@ API = "rule=Host(`a.test`) && PathPrefix(`/api`)"
 def test_plan_of_either_stack_names_a_clash_of_labels(first: list[str], second: list[str], expected: str) -> None:
     stacks = [stack("shop", web=labelled(*first)), stack("staging", web=labelled(*second))]
     for planned in stacks:
-        warnings = warnings_among(planned, stacks)
+        warnings = [warning.text for warning in warnings_among(planned, stacks)]
         assert len(warnings) == bool(expected)
         assert all(part in warning for warning in warnings for part in (expected, "shop_web", "staging_web"))
 
@@ -89,8 +90,8 @@ def test_two_versions_in_one_stack_may_share_a_service() -> None:
 @pytest.mark.parametrize("web", [SHARED, domain("shop.test")])
 def test_plan_of_either_stack_names_a_taken_inner_name(web: dict[str, Any]) -> None:
     stacks = [stack("shop", web=web, api={}), stack("blog", api=SHARED), stack("other", www=SHARED)]
-    warning = (
-        "warning: calls from shop_web to api may reach blog_api instead of shop_api, through the network proxy. "
+    warning = Remark.warning(
+        "calls from shop_web to api may reach blog_api instead of shop_api, through the network proxy. "
         "Call it by its full name, shop_api"
     )
     assert [warnings_among(planned, stacks) for planned in stacks] == [[warning], [warning], []]

@@ -7,7 +7,7 @@ from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, moment, note_line, plain, show_whole
+from skep.cli.output import emit, flush, moment, plain, remark_lines, show_whole
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, removal_command, short_id
 from skep.model.sizes import size_text
@@ -131,7 +131,7 @@ def _history_lines(found: View) -> list[str]:
     table = volume_tables.snapshots(found["snapshots"], found["transfers"])
     snapshots = show_whole(table) if found["snapshots"] else nothing
     transfers = show_whole(volume_tables.transfers(found["transfers"])) if found["transfers"] else []
-    notes = [note_line(note) for note in found["notes"]]
+    notes = remark_lines(found)
     policy = [plain(f"Policy: {found['policy']}"), ""] if found["policy"] else []
     return [*policy, *snapshots, *notes, *([""] if snapshots and transfers else []), *transfers]
 

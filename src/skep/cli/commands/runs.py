@@ -9,7 +9,7 @@ from skep.cli.api_requests import path_of, quoted
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, moment, note_line, plain, show_whole
+from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, show_whole
 from skep.cli.polling import poll
 from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
@@ -136,7 +136,7 @@ def _plan_lines(plan: View) -> list[str]:
     return [
         f"A run of {plan['workload']} gets {containers} in cluster {plan['cluster']}:",
         *(f"  {f'{name}:':<11}{plain(value)}" for name, value in fields.items() if value),
-        *map(note_line, plan["notes"]),
+        *remark_lines(plan),
         "Nothing was changed.",
     ]
 

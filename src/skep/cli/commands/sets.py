@@ -10,7 +10,7 @@ from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, stack_path
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import emit, flush, moment, note_line, plain, show_whole
+from skep.cli.output import emit, flush, moment, plain, remark_lines, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
@@ -179,7 +179,7 @@ def _backups_lines(found: View) -> Iterator[str]:
         command = restore_command(found["stack"], services=_dumped_services(dumps[0]))
         yield from ("", plain(f"These backups have only dumps. To restore one, run: {command} --at SET"))
         yield from show_whole(volume_tables.sets(dumps))
-    yield from map(note_line, found["notes"])
+    yield from remark_lines(found)
     if found["transfers"]:
         yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
 

@@ -17,7 +17,7 @@ from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds, deploy_command
 from skep.cli.install.machines import WHY
 from skep.cli.install.older_servers import without_compose_key, without_new_defaults
-from skep.cli.output import INDENT, note_line, plain
+from skep.cli.output import INDENT, plain, remark_line, remark_lines
 from skep.cli.polling import poll
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.stack_reader import located
@@ -25,6 +25,7 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, rollback_detail, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
+from skep.model.remarks import as_notes
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.model.volumes import VolumeSwap, VolumeUse, backup_policies
@@ -331,7 +332,7 @@ def plan_stacks(
         except CommandError as error:
             changes = _obstacles(error)
             obstacles.append(f"stack/{name}: {plain(str(error))}")
-        lines += [*changes, *(line for line in _clashes(found.due[name], found.specs) if line not in changes)]
+        lines += [*changes, *(line for line in _folder_remarks(found.due[name], found.specs) if line not in changes)]
         lines += _warnings(found.due[name])
     return StacksPlan(
         [*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned(), tuple(obstacles)
@@ -345,10 +346,10 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, pull: Pull, cause: s
     for name in () if pull is Pull.ONLY else _in_order(needs_of([stack.spec for stack in stacks])):
         action = "deploy" if is_new else "deploy, if it is new or changed"
         lines += [f"stack/{name}: {action} ({_service_names(by_name[name])})", *_warnings(by_name[name])]
-        lines += _clashes(by_name[name], [stack.spec for stack in stacks])
+        lines += _folder_remarks(by_name[name], [stack.spec for stack in stacks])
         lines += _undefined(by_name[name], stacks) if is_new else ()
         paths = path_notes(by_name[name].spec.contents, StackContents())
-        lines += (INDENT + note_line(note) for note in paths)
+        lines += (INDENT + remark_line(note) for note in as_notes(paths))
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and not is_new:
@@ -439,19 +440,23 @@ def _effects(result: View) -> list[str]:
     The rows of orphans are left out: they name --prune, which an install lacks.
     """
     services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
-    notes = (INDENT + note_line(note) for note in result["notes"])
+    notes = (INDENT + line for line in remark_lines(result))
     return [*plan_lines({**result["stack"], "services": services}), *notes]
 
 
 def _untold_effects(result: View, told: Collection[str]) -> list[str]:
     """The lines of an applied deploy that its plan lacked. The rows come all together, or not at all."""
-    rows = _effects({**result, "notes": (), "stack": {**result["stack"], "notes": ()}})
+    rows = _effects({**result, "remarks": (), "stack": {**result["stack"], "remarks": ()}})
     repeated = () if all(row in told for row in rows) else rows
     return [line for line in _effects(result) if line not in told or line in repeated]
 
 
-def _clashes(stack: FolderStack, specs: Sequence[StackSpec]) -> list[str]:
-    return [INDENT + note_line(warning) for warning in warnings_among(stack.spec, specs)]
+def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec]) -> list[str]:
+    """The lines about a stack that need no server. `specs` are the stacks that are deployed with it."""
+    remarks = [
+        *warnings_among(stack.spec, specs),
+    ]
+    return [INDENT + remark_line(remark) for remark in remarks]
 
 
 def _warnings(stack: FolderStack) -> list[str]:

@@ -12,6 +12,7 @@ from skep.controller.admission.validation import Validator
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import RefusedError
+from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec
 from skep.specs.canonical import to_json
 from skep.specs.parse import SourceFile, parse
@@ -41,7 +42,7 @@ class Checks:
     subnets: SubnetChecks
     mounts: MountChecks
 
-    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Return the notes for each object's plan: about its data, and about the addresses of its networks."""
         found = await asyncio.gather(*(check.notes(requests) for check in (self.mounts, self.volumes, self.subnets)))
         return {

@@ -8,6 +8,7 @@ from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.observations import Observations
 from skep.controller.node_facts.mounts import RealMounts, may_have_data
 from skep.controller.repository.specs import SpecCatalog
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, WorkloadSpec
 from skep.planner.volumes.real_mounts import is_disposable
 from skep.specs.canonical import to_json
@@ -24,7 +25,7 @@ class MountChecks:
     observations: Observations
     mounts: RealMounts
 
-    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Return the warnings for each object. Only deployed workloads whose spec changes are looked at."""
         changed = defaultdict[str, list[tuple[Key, WorkloadSpec]]](list)
         for key, spec in ((request.key, spec) for request in requests for spec in request.workloads):
@@ -32,7 +33,7 @@ class MountChecks:
             cluster = self.observations.made_in(spec.key)
             if stored and cluster and stored.spec != to_json(spec):
                 changed[cluster].append((key, spec))
-        notes = defaultdict[Key, tuple[str, ...]](tuple)
+        notes = defaultdict[Key, tuple[Remark, ...]](tuple)
         for cluster, specs in changed.items():
             report = await self.mounts.for_request(cluster, {spec.name for _, spec in specs}, wanted=may_have_data)
             if not report.notes:
@@ -40,5 +41,5 @@ class MountChecks:
             for key, spec in specs:
                 own = report.of(spec.name)
                 kept = [files for files in own.files if not is_disposable(spec.mounts, files.path)]
-                notes[key] += tuple(replace(own, files=kept).notes)
+                notes[key] += as_notes(replace(own, files=kept).notes)
         return notes

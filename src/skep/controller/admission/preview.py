@@ -14,6 +14,7 @@ from skep.controller.repository.specs import SpecCatalog, is_unchanged, next_doc
 from skep.model.errors import SkepError
 from skep.model.images import normal
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
@@ -299,7 +300,9 @@ class Preview:
             return PlanView(
                 str(spec.key),
                 change_of(before, after),
-                notes=(f"based on the last observation: {str(error) or f'no response within {OBSERVE_S:g} s'}",),
+                remarks=(
+                    Remark(f"based on the last observation: {str(error) or f'no response within {OBSERVE_S:g} s'}"),
+                ),
                 changed=tuple(map(explain_field, changed)),
                 fields=changed,
                 effects=await self._predictor.of(before, spec),
@@ -311,15 +314,15 @@ class Preview:
         """The plan for storing `wanted`, as if `world` were the stored documents."""
         desired, observed, plan = await self._observations.reconciler(wanted.key.kind).preview(wanted, world)
         actions = tuple(_action(plan, a) for a in plan.actions)
-        notes = (*(explain_note(n, plan.key.name) for n in plan.notes), *stop_notes(wanted))
+        notes = as_notes([*(explain_note(n, plan.key.name) for n in plan.notes), *stop_notes(wanted)])
         change = change_of(before, wanted)
         if change == "unchanged":
-            return PlanView(str(wanted.key), change, actions, notes)
+            return PlanView(str(wanted.key), change, actions, remarks=notes)
         if desired.unresolved:
-            notes += (f"warning: {desired.unresolved.message}",)
+            notes += (Remark.warning(desired.unresolved.message),)
         changed_fields: tuple[FieldView, ...] = ()
         if before is not None and change == "configured":
-            notes += _pace(spec_of(wanted.spec), plan, observed)
+            notes += as_notes(_pace(spec_of(wanted.spec), plan, observed))
             changed_fields = fields(before.spec, wanted.spec)
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
@@ -340,7 +343,7 @@ class Preview:
             str(wanted.key),
             change,
             actions,
-            (*notes, TRIED_AGAIN) if is_retried else notes,
+            remarks=(*notes, Remark(TRIED_AGAIN)) if is_retried else notes,
             changed=tuple(map(explain_field, changed_fields)),
             fields=changed_fields,
             effects=effects,

@@ -12,6 +12,7 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.doctor import subnets
 from skep.planner.doctor.subnets import grown, planned_user
@@ -31,9 +32,9 @@ class SubnetChecks:
     clusters: ClusterRegistry
     static: StaticClusters
 
-    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """The warnings of each object."""
-        found: dict[Key, tuple[str, ...]] = {}
+        found: dict[Key, tuple[Remark, ...]] = {}
         for cluster, growing in (await self._by_cluster(requests)).items():
             if self.static.has(cluster) and self.static.known(cluster).kind in CONTAINER_CLUSTERS:
                 continue
@@ -65,7 +66,7 @@ class SubnetChecks:
         before = planned_user(stored) if isinstance(stored, WorkloadSpec) and stored.mode == spec.mode else None
         return bool(grown(user, before, 1))
 
-    async def _notes(self, cluster: str, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+    async def _notes(self, cluster: str, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Count the addresses that one Swarm's services need after the requests, and warn for each request."""
         manager = await self.clusters.manager(cluster)
         networks = subnets.overlays(await manager.cluster_objects("network"))
@@ -86,5 +87,5 @@ class SubnetChecks:
                 subnets.subnet_note(name, sizes[name], after.values(), nodes, is_mesh=name == ingress)
                 for name in sorted(names & sizes.keys())
             )
-            found[one.key] = tuple(filter(None, notes))
+            found[one.key] = as_notes(filter(None, notes))
         return found

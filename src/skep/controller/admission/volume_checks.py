@@ -21,6 +21,7 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, Node
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
+from skep.model.remarks import Remark, as_notes
 from skep.model.restic import Repository
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -83,13 +84,13 @@ class DataRequest:
 View = TypeVar("View", bound=PlanView | ChangeView)
 
 
-def with_notes(view: View, notes: Mapping[Key, tuple[str, ...]]) -> View:
+def with_notes(view: View, notes: Mapping[Key, tuple[Remark, ...]]) -> View:
     """Add an object's notes to its plan or change. A stack lists them below its services."""
-    own: tuple[str, ...] = notes.get(Key.parse(view.key), ())
+    own = notes.get(Key.parse(view.key), ())
     stack: StackPlanView | None = view.stack
     if stack:
-        return replace(view, stack=replace(stack, notes=(*stack.notes, *own)))
-    return replace(view, notes=(*view.notes, *own))
+        return replace(view, stack=replace(stack, remarks=(*stack.remarks, *own)))
+    return replace(view, remarks=(*view.remarks, *own))
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,21 +198,21 @@ class VolumeChecks:
         read = await self._clusters([DataRequest(spec.key, [spec])])
         return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
 
-    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Return the notes about data for each object's plan. They repeat nothing that was true of the stored spec."""
         found = {}
         read = await self._clusters(requests)
         for request, cluster in read:
             notes = await self._policy_notes(request, cluster, _beside(cluster, read))
             if notes:
-                notes += await self._access_notes(request, cluster)
+                notes += as_notes(await self._access_notes(request, cluster))
             if cluster.pins_volumes:
                 swap = await self._swap_notes(request, cluster, _beside(cluster, read))
-                notes = (*swap, *await self._pin_notes(request, cluster), *notes)
+                notes = (*swap, *as_notes(await self._pin_notes(request, cluster)), *notes)
             found[request.key] = notes
         return found
 
-    async def _swap_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[str]:
+    async def _swap_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[Remark]:
         """Warn if a stack gets an empty volume, and the request or an earlier removal leaves another one unused."""
         deployed = [spec for spec in cluster.stored.values() if spec.stack and spec.stack.stack == request.key.name]
         if request.key.kind is Kind.STACK and path_changes(deployed, request.workloads):
@@ -229,7 +230,7 @@ class VolumeChecks:
         dropped += unused_namesakes(new, pins.keys() - wanted - before.keys())
         nodes = cluster.swarm.nodes if cluster.swarm and dropped else ()
         added = [use for use in new if not (await self.pins.look_for(cluster.name, use.volume, nodes)).has]
-        return [f"warning: {swap_warning(VolumeSwap(tuple(dropped), tuple(added)))}"] if dropped and added else []
+        return [Remark.warning(swap_warning(VolumeSwap(tuple(dropped), tuple(added))))] if dropped and added else []
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Name the data that no pin protects, and the volumes that the request adds or drops."""
@@ -250,7 +251,7 @@ class VolumeChecks:
 
     async def _policy_notes(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
-    ) -> tuple[str, ...]:
+    ) -> tuple[Remark, ...]:
         """Describe how the request changes the backups of single volumes, and the stack's sets."""
         names = (*request.pruned, *(spec.name for spec in request.workloads))
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))

@@ -21,6 +21,7 @@ from skep.controller.repository.revisions import begin, is_paused_by_user, stopp
 from skep.controller.repository.specs import OtherGenerationError
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
@@ -118,7 +119,7 @@ class Commands:
         if seen is None or not seen.desired.blocked:
             return await self._homes.noted(change)
         effects = tuple(one for one in change.effects if one.effect == "remove")
-        return replace(change, effects=effects, notes=(f"on hold: {seen.desired.hold}",))
+        return replace(change, effects=effects, remarks=(Remark(f"on hold: {seen.desired.hold}"),))
 
     # --- Delete and free
 
@@ -160,7 +161,9 @@ class Commands:
             self._writer.announce("removed", after)
         ends = after.leave and self._topology.role(spec_of(after.spec)) is Role.MANAGER
         notes = ("the Swarm ends, with all its services, secrets and configs",) if ends else ()
-        return ChangeView(str(key), "removed", after.generation, effects=effects, notes=(*lost, *notes))
+        return ChangeView(
+            str(key), "removed", after.generation, effects=effects, remarks=(*as_notes(lost), *as_notes(notes))
+        )
 
     async def free(self, key: Key, by: Caller) -> ChangeView:
         """Stop managing the object and leave its members running. Actions in flight finish (W23).
@@ -185,7 +188,7 @@ class Commands:
             notes = (*notes, f"what is stopped stays stopped. To start it, take the {key.kind} back first")
         change = await self._kinds[key.kind].free(key, forget)
         await self._event_log.flush()
-        return replace(change, notes=(*change.notes, *notes))
+        return replace(change, remarks=(*change.remarks, *as_notes(notes)))
 
     async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
         """Free the objects in the files, skipping missing ones. Frees none if one of them is being deleted."""
@@ -253,7 +256,7 @@ class Commands:
             if not one.removed and record.settled != one.generation:
                 await self._pause(one.key, record, Caller(by.who, by.why))
         await self._event_log.flush()
-        return replace(change, notes=pause_notes([document, *owned]))
+        return replace(change, remarks=as_notes(pause_notes([document, *owned])))
 
     async def _pause(self, key: Key, record: Record, by: Caller) -> ChangeView:
         """Store the pause of one object. An automatic pause becomes a manual one, which a new spec does not end."""

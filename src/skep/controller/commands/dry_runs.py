@@ -16,6 +16,7 @@ from skep.controller.groups.homes import GroupHomes
 from skep.controller.repository.revisions import as_begun, fields, is_paused_by_user
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
+from skep.model.remarks import as_notes
 from skep.model.spec import Key
 from skep.model.views import PLAIN, ApplyOptions, DryRun, PlanView
 from skep.planner.explain.messages import TRIED_AGAIN, explain_field
@@ -61,7 +62,7 @@ class DryRuns:
         plans = [
             await with_next_runs(plan, self._catalog, spec, now_s) for plan, spec in zip(plans, specs, strict=True)
         ]
-        plans = [replace(plan, notes=(*warnings.get(Key.parse(plan.key), ()), *plan.notes)) for plan in plans]
+        plans = [replace(plan, remarks=(*warnings.get(Key.parse(plan.key), ()), *plan.remarks)) for plan in plans]
         of_data = await self._intake.data_notes(admitted)
         return tuple(
             with_origin(with_notes(plan, of_data), one, existing.get(one.spec.key))
@@ -118,7 +119,7 @@ class DryRuns:
             case "scale":
                 update = await kind.scaled(document, request.count)
                 owner = document.owner
-                plan = _noted(await self._preview.of_update(document, update.spec), *update.notes)
+                plan = with_notes(await self._preview.of_update(document, update.spec), {document.key: update.remarks})
                 return _noted(plan, f"the next deploy of stack {owner.stack} can reset the count") if owner else plan
             case "rollback":
                 return await kind.plan_rollback(document, request.to)
@@ -127,7 +128,9 @@ class DryRuns:
                 return plan if TRIED_AGAIN in plan.notes else _noted(plan, TRIED_AGAIN)
             case "pause" if not is_paused_by_user(document):
                 of_schedules = pause_notes([document, *await self._observations.owned_by(document.key)])
-                return PlanView(str(document.key), "paused", notes=(PAUSED, *of_schedules, *kind.pause_notes))
+                return PlanView(
+                    str(document.key), "paused", remarks=as_notes([PAUSED, *of_schedules, *kind.pause_notes])
+                )
             case "resume" if document.paused:
                 # The next generation ends an automatic pause, so its plan is the plan of resuming.
                 ending = replace(document, paused=replace(document.paused, automatic=True))
@@ -139,12 +142,12 @@ class DryRuns:
     async def _deletion(self, key: Key, leave: bool) -> PlanView:
         document = await self._catalog.require(key)
         plan = await self._kinds[key.kind].plan_deletion(document, leave=leave)
-        runs = tuple(f"cancels the active run {name}" for name in await self._lifecycle.active_runs(document))
+        runs = as_notes(f"cancels the active run {name}" for name in await self._lifecycle.active_runs(document))
         return replace(with_notes(plan, {key: runs}), generation=document.generation)
 
 
 def _noted(plan: PlanView, *notes: str) -> PlanView:
-    return replace(plan, notes=(*plan.notes, *notes))
+    return replace(plan, remarks=(*plan.remarks, *as_notes(notes)))
 
 
 def _is_accepted(check: Callable[[], object]) -> bool:

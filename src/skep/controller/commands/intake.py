@@ -11,12 +11,13 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.checks import HostChecks
 from skep.controller.kinds.handler import Candidate, KindHandler
 from skep.model.errors import Fault, InvalidError
+from skep.model.remarks import Remark
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.views import ApplyOptions
 from skep.specs.canonical import hidden_faults
 from skep.specs.parse import ParsedSpec, SourceFile, read
 
-Notes = Mapping[Key, tuple[str, ...]]
+Notes = Mapping[Key, tuple[Remark, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +112,9 @@ def _under_first_names(parsed: Sequence[ParsedSpec], names: Mapping[str, str]) -
     for source in parsed:
         spec = source.spec
         if not isinstance(spec, GroupSpec) and (first := names.get(spec.cluster)):
-            notes[spec.key] = (f"{spec.cluster} is a second name of cluster {first}; backups go by the name {first}",)
+            notes[spec.key] = (
+                Remark(f"{spec.cluster} is a second name of cluster {first}; backups go by the name {first}"),
+            )
             spec = replace(spec, cluster=first)
         placed.append(replace(source, spec=spec))
     return placed, notes

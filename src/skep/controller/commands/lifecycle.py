@@ -24,6 +24,7 @@ from skep.model.builds import is_build
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.images import is_id, unaliased
 from skep.model.lifecycle import Stop, Verb
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Life, Record
 from skep.model.views import Caller, ChangeView, EffectView, KeyView, PlanView
@@ -144,7 +145,7 @@ class Lifecycle:
         await self._writer.event_log.flush()
         return tuple(
             ChangeView(
-                one.key, one.change, generations.get(one.key, one.generation), effects=one.effects, notes=one.notes
+                one.key, one.change, generations.get(one.key, one.generation), effects=one.effects, remarks=one.remarks
             )
             for one in decision.plans
         )
@@ -180,7 +181,7 @@ class Lifecycle:
         view, _ = await self._kinds[Kind.STACK].summary(document)
         if others := ", ".join(member.id for member in view.members if member.life == "unmanaged"):
             note = f"skep does not manage these services, and leaves them as they are: {others}"
-            return replace(decision, plans=[replace(decision.plans[0], notes=(note,)), *decision.plans[1:]])
+            return replace(decision, plans=[replace(decision.plans[0], remarks=(Remark(note),)), *decision.plans[1:]])
         return decision
 
     async def _with_files(self, verb: Verb, decision: _Decision) -> _Decision:
@@ -193,7 +194,9 @@ class Lifecycle:
         if report.refusals:
             raise RefusedError("\n".join(report.refusals))
         notes = {str(Key(Kind.WORKLOAD, name)): report.of(name).notes for name in decision.changed}
-        return replace(decision, plans=[replace(p, notes=(*notes.get(p.key, ()), *p.notes)) for p in decision.plans])
+        return replace(
+            decision, plans=[replace(p, remarks=(*as_notes(notes.get(p.key, ())), *p.remarks)) for p in decision.plans]
+        )
 
     async def _targets(self, document: SpecDocument, services: Sequence[str]) -> list[_Target]:
         """The workload itself, or the selected services of a stack."""
@@ -257,24 +260,27 @@ class Lifecycle:
             if not why and not spec.count and spec.mode != "global":
                 why = "it has no replicas"
             if why:
-                return PlanView(key, "unchanged", notes=(f"not restarted: {why}",))
+                return PlanView(key, "unchanged", remarks=(Remark(f"not restarted: {why}"),))
             return PlanView(
-                key, DONE[verb], effects=_effects("replace", target.view.current), notes=self._restart_notes(target)
+                key,
+                DONE[verb],
+                effects=_effects("replace", target.view.current),
+                remarks=as_notes(self._restart_notes(target)),
             )
         step = partial(_stopped if verb == "stop" else _started, Stop("", 0.0), waits=bool(target.after))
         if step(stop) == stop:
             told = (f"already stopped {attribution(stop.who, stop.why)}",) if stop and verb == "stop" else ()
-            return PlanView(key, "unchanged", notes=told)
+            return PlanView(key, "unchanged", remarks=as_notes(told))
         order = (f"{verb}s after {', '.join(target.after)}",) if target.after else ()
         if verb == "stop":
             runs = (f"run {run} goes on. To end it, run `skep job cancel {spec.name} {run}`" for run in target.runs)
             notes = (*order, *_stop_warnings(target), *runs)
-            return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), notes=notes)
+            return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), remarks=as_notes(notes))
         if self._has_finished(target):
-            return PlanView(key, DONE[verb], notes=("it has finished, and does not run again",))
+            return PlanView(key, DONE[verb], remarks=(Remark("it has finished, and does not run again"),))
         still_runs = stop is not None and stop.phase == "queued"
         count = spec.count if spec.mode == "replicated" and not still_runs else 0
-        return PlanView(key, DONE[verb], effects=_effects("start", count), notes=order)
+        return PlanView(key, DONE[verb], effects=_effects("start", count), remarks=as_notes(order))
 
     def _has_finished(self, target: _Target) -> bool:
         """Whether all replicas have run to their end with the present spec."""

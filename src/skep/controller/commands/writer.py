@@ -14,6 +14,7 @@ from skep.controller.repository.revisions import attribution, changes, fields, s
 from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation
 from skep.model.errors import ConflictError, RefusedError
 from skep.model.phrases import SPEC_ACCEPTED
+from skep.model.remarks import as_notes
 from skep.model.spec import Key, Spec
 from skep.model.views import Caller, ChangeView, FieldView
 from skep.planner.explain.messages import explain_field
@@ -76,7 +77,7 @@ class SpecWriter:
                 continue
             change = "restarted" if update.restart else change_of(before, after)
             if change == "unchanged":
-                return ChangeView(str(spec.key), change, after.generation, notes=stop_notes(after))
+                return ChangeView(str(spec.key), change, after.generation, remarks=as_notes(stop_notes(after)))
             effects = await self.predictor.of(earlier, spec, adopt=adopt, resolve=update.resolve, request=request)
             differing: tuple[FieldView, ...] = ()
             logged: tuple[str, ...] = ()
@@ -85,7 +86,9 @@ class SpecWriter:
             self.announce(change, after, changed=logged)
             descriptions = tuple(map(explain_field, differing))
             notes = (*await self.predictor.held_data(earlier, spec, request), *stop_notes(after))
-            return ChangeView(str(spec.key), change, after.generation, descriptions, differing, effects, notes=notes)
+            return ChangeView(
+                str(spec.key), change, after.generation, descriptions, differing, effects, remarks=as_notes(notes)
+            )
         raise changed_too_often(spec.key)
 
     async def update(self, key: Key, by: Caller, step: Callable[[SpecDocument], Awaitable[Update]]) -> ChangeView:
@@ -99,7 +102,7 @@ class SpecWriter:
                 continue
             if update.plan:
                 change = replace(change, changed=(), fields=(), stack=update.plan.stack)
-            return with_notes(change, {key: update.notes})
+            return with_notes(change, {key: update.remarks})
         raise changed_too_often(key)
 
     async def updatable(self, key: Key, if_generation: int | None) -> SpecDocument:

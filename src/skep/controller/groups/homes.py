@@ -11,6 +11,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.leadership import Home, Host
 from skep.model.phrases import LIVES_ELSEWHERE
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Role
 from skep.model.views import ChangeView, PlanView
@@ -126,16 +127,20 @@ class GroupHomes:
         if spec is None:
             return change
         if hold := await self.hold(spec):
-            return replace(change, notes=(*change.notes, hold.why))
+            return replace(change, remarks=(*change.remarks, Remark(hold.why)))
         await self.settle(spec)
         notes = () if change.change == "removed" else await self._notes(spec)
-        return replace(change, notes=(*change.notes, *notes))
+        return replace(change, remarks=(*change.remarks, *as_notes(notes)))
 
     async def planned(self, plan: PlanView, spec: Spec) -> PlanView:
         """Add that a group lives on this server. The plan of a held group has its own note."""
         if self._host is None or not isinstance(spec, GroupSpec) or await self.hold(spec):
             return plan
-        return plan if plan.change == "unchanged" else replace(plan, notes=(*plan.notes, *await self._notes(spec)))
+        return (
+            plan
+            if plan.change == "unchanged"
+            else replace(plan, remarks=(*plan.remarks, *as_notes(await self._notes(spec))))
+        )
 
     async def _notes(self, spec: GroupSpec) -> tuple[str, ...]:
         if self._host is None or not await self._stays(spec):

@@ -11,6 +11,7 @@ from skep.controller.loop.worker import KeyReconciler
 from skep.controller.repository.records import RecordRepository
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault
+from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
@@ -40,7 +41,7 @@ class Update:
     deploy: Deploy | None = None
     outside: Revision | None = None
     plan: PlanView | None = None
-    notes: tuple[str, ...] = ()
+    remarks: tuple[Remark, ...] = ()
     restart: bool = False
     delivery: Delivery | None = None
 

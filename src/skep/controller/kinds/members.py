@@ -27,6 +27,7 @@ from skep.controller.status.replica_views import Now
 from skep.controller.status.views import after_losses, described, key_view, with_error
 from skep.model.errors import Fault
 from skep.model.phrases import UNOBSERVED
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
@@ -134,7 +135,7 @@ class MemberKind(KindHandler):
         spec = with_current_policies(target, document)
         await checks.validate(f"generation {revision.generation}", spec)
         await checks.refuse_harm([spec])
-        return Update(spec, restores=revision.generation, notes=_policy_notes(target, spec))
+        return Update(spec, restores=revision.generation, remarks=as_notes(_policy_notes(target, spec)))
 
     def _restored(self, old: Spec, present: Spec) -> Spec:
         """Return the spec that a rollback stores: the `old` one, with the `present` count."""
@@ -150,8 +151,8 @@ class MemberKind(KindHandler):
     async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
         update = await self.rolled_back(document, to)
         plan = await self._parts.preview.of_update(document, update.spec)
-        plan = replace(plan, restores=update.restores, notes=(*plan.notes, *update.notes))
-        return replace(plan, notes=(*plan.notes, STILL_PAUSED)) if is_paused_by_user(document) else plan
+        plan = replace(plan, restores=update.restores, remarks=(*plan.remarks, *update.remarks))
+        return replace(plan, remarks=(*plan.remarks, Remark(STILL_PAUSED))) if is_paused_by_user(document) else plan
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
         return await self._parts.preview.of_update(document, spec_of(document.spec), again=True)
@@ -161,7 +162,7 @@ class MemberKind(KindHandler):
         key = document.key
         leave = leave or document.leave
         effects = await predictor.of_removal(document, leave=leave)
-        return PlanView(str(key), "removed", effects=effects, notes=predictor.lost_data(key, leave=leave))
+        return PlanView(str(key), "removed", effects=effects, remarks=as_notes(predictor.lost_data(key, leave=leave)))
 
     # --- Status
 

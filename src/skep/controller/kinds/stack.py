@@ -25,6 +25,7 @@ from skep.controller.stacks.trials import Trials
 from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
+from skep.model.remarks import as_notes
 from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views import (
@@ -207,7 +208,7 @@ class StackKind(KindHandler):
         members = [one for one in (await self._status.view(document.key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
         notes = (STACK_REMOVED, *await self._kept_volumes(document.key))
-        stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), notes)
+        stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), remarks=as_notes(notes))
         return PlanView(str(document.key), "removed", stack=stack)
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:

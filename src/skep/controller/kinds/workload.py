@@ -71,7 +71,7 @@ class WorkloadKind(MemberKind):
             raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
         elif faults := await checks.volumes.scaling_faults(spec):
             raise RefusedError("\n".join(faults))
-        return Update(spec, notes=(await checks.notes([DataRequest(key, [spec])])).get(key, ()))
+        return Update(spec, remarks=(await checks.notes([DataRequest(key, [spec])])).get(key, ()))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
         update = await super().rolled_back(document, to)

@@ -7,6 +7,7 @@ from skep.controller.source.changes import OBSTACLES, HeldError, StackChanges, b
 from skep.controller.source.driver import SourceParts
 from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
+from skep.model.remarks import Remark, as_notes, as_warnings
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.model.spec import StackSpec
 from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
@@ -47,9 +48,9 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
             plan = await _deploy(parts.changes, commit.stacks[name], makers)
             plan = replace(
                 plan,
-                notes=(
-                    *_history_notes(before.get(name), sync),
-                    *plan.notes,
+                remarks=(
+                    *as_notes(_history_notes(before.get(name), sync)),
+                    *plan.remarks,
                     *_clashes(plan, commit.stacks[name].spec, due),
                 ),
             )
@@ -58,14 +59,14 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
         else:
             plan = _untouched(commit, name, sync)
         warnings = commit.stacks[name].warnings if name in commit.stacks else ()
-        plans.append(replace(plan, notes=(*plan.notes, *(f"warning: {warning}" for warning in warnings))))
+        plans.append(replace(plan, remarks=(*plan.remarks, *as_warnings(map(str, warnings)))))
     failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
     plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
     notes = [] if after.swap.added else [*_rename_notes(syncs, states)]
     if record.paused:
-        notes.append("the source is paused: nothing changes until `skep source resume`")
+        notes.append(Remark("the source is paused: nothing changes until `skep source resume`"))
     hold = defaults_refusal(commit, installed.defaults) or hold_text(after)
-    return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, tuple(notes))
+    return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, remarks=tuple(notes))
 
 
 async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:
@@ -82,16 +83,18 @@ async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> So
     name = request[0].spec.name
     try:
         checked = await changes.check(request)
-        return SourceStackPlan(name, SyncAction.DEPLOY, (await changes.plan(checked))[0], notes=checked[0].notes)
+        return SourceStackPlan(
+            name, SyncAction.DEPLOY, (await changes.plan(checked))[0], remarks=as_notes(checked[0].notes)
+        )
     except OBSTACLES as error:
         blocked = blocked_by(error, request)
         plan = error.plans[0] if isinstance(error, HeldError) else None
-        return SourceStackPlan(name, SyncAction.FAIL, plan, blocked.faults, _WAITS[blocked.obstacle])
+        return SourceStackPlan(name, SyncAction.FAIL, plan, blocked.faults, remarks=as_notes(_WAITS[blocked.obstacle]))
 
 
-def _clashes(plan: SourceStackPlan, stack: StackSpec, due: Sequence[StackSpec]) -> list[str]:
+def _clashes(plan: SourceStackPlan, stack: StackSpec, due: Sequence[StackSpec]) -> list[Remark]:
     """The warnings about other due stacks that the stack's own plan lacks."""
-    told = plan.plan.stack.notes if plan.plan and plan.plan.stack else ()
+    told = plan.plan.stack.remarks if plan.plan and plan.plan.stack else ()
     return [] if plan.faults else [warning for warning in warnings_among(stack, due) if warning not in told]
 
 
@@ -101,12 +104,12 @@ async def _removal(changes: StackChanges, name: str) -> SourceStackPlan:
         return SourceStackPlan(name, SyncAction.REMOVE, await changes.plan_removal(name))
     except OBSTACLES as error:
         notes = ("the commit removes this stack",)
-        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked_by(error).faults, notes=notes)
+        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked_by(error).faults, remarks=as_notes(notes))
 
 
 def _kept_for(heirs: Sequence[str], plan: SourceStackPlan) -> SourceStackPlan:
     """Replace the plan of a removal if it must wait for `heirs`: failing stacks that may take this one's place."""
-    return SourceStackPlan(plan.name, SyncAction.KEEP, notes=(heirs_text(heirs),)) if heirs else plan
+    return SourceStackPlan(plan.name, SyncAction.KEEP, remarks=(Remark(heirs_text(heirs)),)) if heirs else plan
 
 
 def _untouched(commit: Commit, name: str, sync: StackSync) -> SourceStackPlan:
@@ -115,7 +118,7 @@ def _untouched(commit: Commit, name: str, sync: StackSync) -> SourceStackPlan:
         return SourceStackPlan(name, SyncAction.FAIL, faults=tuple(map(str, commit.unreadable[name])))
     if sync.state is SyncState.SYNCED:
         return SourceStackPlan(name, SyncAction.UNCHANGED)
-    return SourceStackPlan(name, SyncAction.KEEP, notes=(sync.detail,))
+    return SourceStackPlan(name, SyncAction.KEEP, remarks=(Remark(sync.detail),))
 
 
 def _history_notes(old: StackSync | None, new: StackSync) -> Iterator[str]:
@@ -125,11 +128,13 @@ def _history_notes(old: StackSync | None, new: StackSync) -> Iterator[str]:
         yield "its files have not changed, so only `skep source sync` deploys them"
 
 
-def _rename_notes(syncs: Syncs, states: StackStates) -> Iterator[str]:
+def _rename_notes(syncs: Syncs, states: StackStates) -> Iterator[Remark]:
     gone = ", ".join(name for name, sync in syncs.items() if sync.state in GONE)
     new = ", ".join(name for name, sync in syncs.items() if sync.state in DUE and name not in states)
     if gone and new:
         yield (
-            f"warning: the branch adds {new}, and lacks {gone}. A renamed stack starts with empty volumes, and its "
-            "data stays in the old ones"
+            Remark.warning(
+                f"the branch adds {new}, and lacks {gone}. A renamed stack starts with empty volumes, and its "
+                "data stays in the old ones"
+            )
         )

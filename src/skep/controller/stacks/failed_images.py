@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from skep.controller.repository.stack_history import since_deletion, stack_of
 from skep.model.builds import is_build, readable
+from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ServicePlanView
@@ -31,14 +32,16 @@ def with_failed_images(
     return tuple(replace(plan, failed_in=failed.get(plan.name, 0)) for plan in plans)
 
 
-def failed_image_warnings(plans: Sequence[ServicePlanView], spec: StackSpec) -> Iterator[str]:
+def failed_image_warnings(plans: Sequence[ServicePlanView], spec: StackSpec) -> Iterator[Remark]:
     """A warning for each plan that has a `failed_in`."""
     for plan in (plan for plan in plans if plan.failed_in):
         image = _images(spec)[plan.name]
         advice = "run `skep install --build` with a corrected source" if is_build(image) else "name another one"
         yield (
-            f"warning: {plan.name} may fail again, because this deploy brings back {readable(image)}, whose last "
-            f"release failed in generation {plan.failed_in}. If the image was the cause, {advice}"
+            Remark.warning(
+                f"{plan.name} may fail again, because this deploy brings back {readable(image)}, whose last "
+                f"release failed in generation {plan.failed_in}. If the image was the cause, {advice}"
+            )
         )
 
 

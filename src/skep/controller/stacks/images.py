@@ -12,6 +12,7 @@ from skep.model.engine import PinnedImage
 from skep.model.errors import Fault, SkepError
 from skep.model.images import is_of_tag, repository
 from skep.model.lookups import LookupFailure, Unresolved, resolve_fault
+from skep.model.remarks import Remark
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.views import PLAIN, ApplyOptions
 from skep.planner.render.service_spec import image_of
@@ -97,10 +98,10 @@ class StackImages:
             return f"service {service} has a newer image"
         return f"the registry of service {service} responds again" if before.unresolved and not after.unresolved else ""
 
-    def warnings(self, survey: StackSurvey) -> list[str]:
+    def warnings(self, survey: StackSurvey) -> list[Remark]:
         """A note for each failed lookup."""
         failed = (one for one in survey.workloads if one.name in self.failed)
-        return [f"warning: service {origin_of(one).service}: {self.failed[one.name]}" for one in failed]
+        return [Remark.warning(f"service {origin_of(one).service}: {self.failed[one.name]}") for one in failed]
 
     async def faults(self, survey: StackSurvey) -> list[Fault]:
         """The services that a deploy would break with a missing tag, or for which `--resolve` cannot be followed."""

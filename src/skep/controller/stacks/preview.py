@@ -16,6 +16,7 @@ from skep.controller.stacks.survey import StackSurvey
 from skep.controller.status.schedule_views import with_next_runs
 from skep.model.engine import WANTED_STATES, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
+from skep.model.remarks import Remark
 from skep.model.service_stop import without_stop
 from skep.model.service_update import with_earlier_login
 from skep.model.spec import Kind, Spec, WorkloadSpec
@@ -337,7 +338,7 @@ async def _dirty_tasks(
 def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:
     is_stopped = spec.mode == "replicated" and not spec.count
     unmet = "" if is_stopped else explain_unmet(spec.constraints, swarm.nodes.values())
-    return f"warning: {unmet}" if unmet else ""
+    return str(Remark.warning(unmet)) if unmet else ""
 
 
 def _note(

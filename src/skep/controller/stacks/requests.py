@@ -28,17 +28,17 @@ from skep.controller.stacks.failed_images import failed_image_warnings, with_fai
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
+from skep.controller.stacks.plan_remarks import cluster_remarks, survey_remarks
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
-from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision
 from skep.model.views import (
     PLAIN,
@@ -55,8 +55,6 @@ from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
-from skep.planner.stacks import compose_projects, compose_rules
-from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.before_release import (
     AFTER_FAILURE,
     WAY_PAST,
@@ -68,8 +66,6 @@ from skep.planner.stacks.before_release import (
     kept_note,
     unsaved_note,
 )
-from skep.planner.stacks.objects import data_of
-from skep.planner.volumes.paths import path_notes
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
@@ -91,9 +87,8 @@ class Rollback:
 
 def data_request(survey: StackSurvey) -> DataRequest:
     """Collect what the checks of volumes and subnets need to know about a deploy."""
-    before = survey.before
     contents = survey.spec.contents
-    earlier = stack_of(before.spec).contents if before and not (before.removed or before.fault) else StackContents()
+    earlier = survey.earlier_contents()
     pruned = survey.pruned()
     kept = survey.kept()
     return DataRequest(survey.spec.key, survey.workloads, pruned, kept, contents.networks, contents, earlier)
@@ -161,7 +156,9 @@ class StackRequests:
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
         if spec.contents.backup != stack_of(target.spec).contents.backup:
             notes += (f"stack {spec.name} {KEEPS_POLICY}",)
-        return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: notes}), outside)
+        return Rollback(
+            spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: as_notes(notes)}), outside
+        )
 
     async def check_rollback(self, document: SpecDocument) -> str:
         """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.
@@ -198,7 +195,7 @@ class StackRequests:
         if is_retry:
             await self._require_safe_retry(survey)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
-        return replace(plan.stack or StackPlanView(), notes=tuple(_notes(survey, document)))
+        return replace(plan.stack or StackPlanView(), remarks=tuple(cluster_remarks(survey, document)))
 
     async def outside_deploy(self, document: SpecDocument) -> Revision | None:
         """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""
@@ -289,22 +286,20 @@ class StackRequests:
         services = with_failed_images(services, spec, before)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*failed_image_warnings(services, spec), *reasons]
-        notes += [*images.warnings(survey), *_notes(survey, before), *_path_notes(survey)]
-        notes += await self._rerun_notes(survey, services)
-        notes += routing_notes(survey, services)
-        notes += await images.builds.notes(spec) if is_new else ()
+        notes = [*failed_image_warnings(services, spec), *as_notes(reasons)]
+        notes += [*images.warnings(survey), *cluster_remarks(survey, before)]
+        notes += as_notes(await self._rerun_notes(survey, services))
+        notes += survey_remarks(survey, services)
+        notes += as_notes(await images.builds.notes(spec)) if is_new else ()
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             if not is_new:
-                notes.append(f"generation {before.generation} is still being deployed")
-        backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, "")
+                notes.append(Remark(f"generation {before.generation} is still being deployed"))
+        backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, None)
         if note:
             notes.append(note)
-        view = StackPlanView(
-            services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINER_CLUSTERS
-        )
-        view = replace(view, unreachable=bool(survey.unreachable), backs_up=backs_up)
+        view = StackPlanView(services, objects, totals(services), restores, survey.cluster.kind in CONTAINER_CLUSTERS)
+        view = replace(view, unreachable=bool(survey.unreachable), backs_up=backs_up, remarks=tuple(notes))
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
         changed = await compute_off_loop([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
@@ -313,32 +308,33 @@ class StackRequests:
 
     async def _data_plan(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages, options: ApplyOptions
-    ) -> tuple[bool, str]:
+    ) -> tuple[bool, Remark | None]:
         """Whether the deploy takes a set first, and the note about the stack's data."""
         policy = survey.spec.contents.backup
         changed = await self._at_risk(survey, services, images) if policy else []
         if survey.rollback:
-            return False, survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
+            note = survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
+            return False, Remark(note) if note else None
         if not (policy and policy.before_release and changed):
-            return False, ""
+            return False, None
         return await self._release_plan(survey, policy, changed, options)
 
     async def _release_plan(
         self, survey: StackSurvey, policy: StackPolicy, changed: Sequence[str], options: ApplyOptions
-    ) -> tuple[bool, str]:
+    ) -> tuple[bool, Remark | None]:
         """Like `_data_plan`, for a release whose policy asks for a set. `changed` are the services with new images."""
         scope = await self._backup_scope(survey)
         failed = await self.failed_release(survey.before) if survey.before else None
         if failed and not await self._dumps_after_failure(survey, policy, scope):
-            return False, f"no backup comes first, because {AFTER_FAILURE}. {kept_note(failed)}"
+            return False, Remark(f"no backup comes first, because {AFTER_FAILURE}. {kept_note(failed)}")
         if options.no_backup:
-            return False, "warning: no backup comes first, because of --no-backup"
+            return False, Remark.warning("no backup comes first, because of --no-backup")
         if scope.is_forbidden_by(policy):
             advice = f"To take one, first run `skep stack backup {survey.spec.name} --wait`"
-            return False, f"no backup comes first, because that would stop {', '.join(scope.stops)}. {advice}"
+            return False, Remark(f"no backup comes first, because that would stop {', '.join(scope.stops)}. {advice}")
         if refusal := self.pause.refusal(WAY_PAST):
-            return True, f"warning: the deploy needs a backup first, but {refusal}"
-        return True, backup_note(policy, scope, changed, follows_failure=failed is not None)
+            return True, Remark.warning(f"the deploy needs a backup first, but {refusal}")
+        return True, Remark(backup_note(policy, scope, changed, follows_failure=failed is not None))
 
     async def _at_risk(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages
@@ -479,44 +475,8 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     return stored if to_json(spec) == before.spec else None
 
 
-def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
-    """Name the configs and secrets that no successful deploy has sent to the unreachable cluster."""
-    history = since_deletion(before) if before else ()
-    deployed = contents_of([one for one in history if one.deploy and one.deploy.succeeded])
-    known = {(kind, data.deployed_as) for contents in deployed for kind, data in data_of(contents)}
-    sent = ((kind, data) for kind, data in data_of(survey.spec.contents) if data.content is not None)
-    names = ", ".join(f"{kind} {data.name}" for kind, data in sent if (kind, data.deployed_as) not in known)
-    loss = "A restart or a change of leader drops it; then deploy the same files again"
-    return [f"the content of {names} waits only in this server's memory. {loss}"] if names else []
-
-
 def _faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
     """The reasons to refuse a deploy. A delivery, which has a mark, must also leave no path's data behind."""
     held = survey.path_changes() if survey.spec.name in options.marks else []
     holds = (Fault(change.refusal, f"services.{change.service}.volumes") for change in held)
     return [*stack_faults(survey, adopt=options.adopt), *holds]
-
-
-def _path_notes(survey: StackSurvey) -> list[str]:
-    """Return the warnings about changed paths, and what each new path becomes. A rollback is never held."""
-    if survey.rollback:
-        return [f"warning: {change.effect}. A rollback moves no data" for change in survey.path_changes()]
-    warnings = (change.warning for change in survey.path_changes())
-    return [*warnings, *path_notes(survey.spec.contents, data_request(survey).earlier)]
-
-
-def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
-    """Return the plan's notes about the cluster, about Compose projects, and about a pause."""
-    notes = (
-        list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINER_CLUSTERS else []
-    )
-    notes += compose_projects.notes(survey.new_workloads(), survey.containers)
-    if survey.rollback is None and survey.changes_rules():
-        notes.append(f"warning: {compose_rules.rules_text(survey.spec)}. Check each changed value")
-    if survey.unreachable:
-        waits = "the rollback is checked when it responds" if survey.rollback else "the deploy waits for it"
-        notes.append(f"not compared with the cluster, and {waits}: {survey.unreachable}")
-        notes += _memory_notes(survey, before)
-    if before and before.paused and not before.paused.automatic:
-        notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
-    return notes

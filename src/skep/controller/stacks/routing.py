@@ -6,6 +6,7 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
 from skep.model.views import ServicePlanView
 from skep.planner.stacks import domains
@@ -26,7 +27,7 @@ def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
         yield from domains.taken_domains(routed, after, _held_hosts(survey), survey.orphans())
 
 
-def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list[str]:
+def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list[Remark]:
     """The plan's notes about clashes and domains. A gap is named only for a service that gets new containers."""
     if survey.cluster.kind in CONTAINER_CLUSTERS:
         return []
@@ -36,7 +37,11 @@ def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list
     started = {plan.name for plan in plans if plan.restarts or plan.change == "created"}
     rolls_back = survey.spec.rollback_on_failure
     gaps = (domains.gap_note(service, rolls_back=rolls_back) for service in services if service.body["Name"] in started)
-    return [*clash_warnings(own, others), *domains.domain_warnings(services, [*own, *others]), *filter(None, gaps)]
+    return [
+        *clash_warnings(own, others),
+        *domains.domain_warnings(services, [*own, *others]),
+        *as_notes(filter(None, gaps)),
+    ]
 
 
 def _other_services(survey: StackSurvey) -> list[Reachable]:

@@ -15,7 +15,7 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL, StackService
+from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, ServiceImage
 from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
@@ -66,6 +66,11 @@ class StackSurvey:
         """The image that a rollback pins the service to, if any."""
         images = self.rollback.images if self.rollback else ()
         return next((one for one in images if f"{self.spec.name}_{one.service}" == name), None)
+
+    def earlier_contents(self) -> StackContents:
+        """The stack's contents before the request. They are empty for a new stack."""
+        before = self.before
+        return stack_of(before.spec).contents if before and not (before.removed or before.fault) else StackContents()
 
     def removes(self, orphan: str) -> bool:
         """Whether the request removes a service that is in no file."""

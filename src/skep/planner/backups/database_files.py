@@ -15,6 +15,7 @@ from skep.model.databases import is_within, suitable_database
 from skep.model.durations import time_text
 from skep.model.engine import Service
 from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
+from skep.model.remarks import Remark
 from skep.model.restic import Listing, Snapshot, SnapshotKind
 from skep.model.service_stop import is_stopped
 from skep.model.spec import WorkloadSpec
@@ -234,7 +235,7 @@ def refusal_of(
 # --- Plans
 
 
-def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iterator[str]:
+def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iterator[Remark]:
     """The risk of each volume whose files are read while in use, and the `database` that would save a server's stop.
 
     A frozen server needs no note: it does not stop, and recovers from the copy as from a crash.
@@ -243,18 +244,18 @@ def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iter
         if member.while_ == "running":
             yield _running_copy_note(member.volume, specs)
         elif member.while_ == "stopped" and (spec := database_of(member.volume, specs)) and (line := _dump_line(spec)):
-            yield f"to back up {spec.name} without stopping it, use {line}"
+            yield Remark(f"to back up {spec.name} without stopping it, use {line}")
 
 
-def _running_copy_note(volume: str, specs: Iterable[WorkloadSpec]) -> str:
+def _running_copy_note(volume: str, specs: Iterable[WorkloadSpec]) -> Remark:
     """The risk of a backup that reads this volume while its services run."""
     if spec := database_of(volume, specs):
         way = f"Use {_dump_line(spec)}" if _dump_line(spec) else "Remove `while: running`"
-        return (
-            f"warning: the backups of volume {volume} may be corrupt, even if a drill passes, because they read the "
+        return Remark.warning(
+            f"the backups of volume {volume} may be corrupt, even if a drill passes, because they read the "
             f"files of the database {spec.name} while it runs. {way}"
         )
-    return (
+    return Remark(
         f"volume {volume} is read while in use, so a file that changes may be saved half-written. If it holds a "
         "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then"
     )
@@ -271,7 +272,7 @@ def _dump_line(spec: WorkloadSpec) -> str:
     return f"{line}, and move the volume's `backup` to the top of the file" if has_own_policy else line
 
 
-def upgrade_notes(before: Iterable[WorkloadSpec], after: Iterable[WorkloadSpec]) -> Iterator[str]:
+def upgrade_notes(before: Iterable[WorkloadSpec], after: Iterable[WorkloadSpec]) -> Iterator[Remark]:
     """Warn of each PostgreSQL that gets another major version, and keeps its volume. Nothing converts its files."""
     earlier = {spec.name: spec for spec in before}
     for spec in (spec for spec in after if spec.name in earlier):
@@ -280,7 +281,9 @@ def upgrade_notes(before: Iterable[WorkloadSpec], after: Iterable[WorkloadSpec])
         volumes = sorted(database_volumes(old) & database_volumes(spec))
         if volumes and len(set(filter(None, majors))) == 2:
             yield (
-                f"warning: {spec.name} would start empty or not at all, because PostgreSQL {majors[1]} cannot read the "
-                f"files of {majors[0]} in volume {volumes[0]}. Take a dump and stop the service before this deploy, "
-                "and restore that dump before you start it again"
+                Remark.warning(
+                    f"{spec.name} would start empty or not at all, because PostgreSQL {majors[1]} cannot read the "
+                    f"files of {majors[0]} in volume {volumes[0]}. Take a dump and stop the service before this "
+                    "deploy, and restore that dump before you start it again"
+                )
             )

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from skep.model.backup_policy import AUTO, WITHOUT_STOP, BackupPolicy, BeforeRelease, Keep, StackPolicy
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
+from skep.model.remarks import Remark
 from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import first_due_times_s, in_words, next_due_s
@@ -148,7 +149,7 @@ def policy_notes(
     members: Collection[str] = (),
     *,
     can_freeze: bool = True,
-) -> Iterator[str]:
+) -> Iterator[Remark]:
     """Describe the backups of each of the `volumes` whose policy changes, or whose backup stops other services.
 
     `before` and `after` are the cluster's workloads. `members` are the volumes that belong to a stack's set afterwards.
@@ -159,9 +160,9 @@ def policy_notes(
     for volume in sorted(volumes):
         if volume in old and volume not in new:
             change = "joins its stack's set" if volume in members else "is no longer backed up"
-            yield f"volume {volume} {change}. Its snapshots stay in repository {old[volume].policy.to}"
+            yield Remark(f"volume {volume} {change}. Its snapshots stay in repository {old[volume].policy.to}")
         elif new.get(volume) != old.get(volume):
-            yield _backups_text(volume, new[volume], now_s)
+            yield Remark(_backups_text(volume, new[volume], now_s))
             yield from file_notes([Member(volume, new[volume].policy.while_)], after)
 
 

@@ -192,7 +192,7 @@ def backup_notes(observed: StackObservation) -> Iterator[str]:
     """What the set will lack, and what the backup waits for."""
     stack = observed.stack
     yield from _outsiders(stack)
-    yield from file_notes(stack.members, [*stack.services.values()])
+    yield from map(str, file_notes(stack.members, [*stack.services.values()]))
     for member in (member for member in stack.members if member.dumped_by):
         name = stack.services[member.dumped_by].name
         if member.dumped_by in observed.stopped:

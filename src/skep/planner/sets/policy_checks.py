@@ -13,6 +13,7 @@ from skep.model.builds import is_build
 from skep.model.databases import is_within, login_fault, login_variables
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.transfers import TransferItem
@@ -128,7 +129,7 @@ class PolicyEffects:
     data: Membership
     stops: tuple[str, ...]
     unchecked: tuple[str, ...]
-    file_notes: tuple[str, ...]
+    file_notes: tuple[Remark, ...]
     databases: tuple[str, ...]
     freezes: tuple[str, ...]
     lacks_freeze: bool
@@ -166,28 +167,28 @@ def policy_effects(
     )
 
 
-def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
+def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[Remark]:
     """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
     members = effects.data.members
     if members:
-        yield from _backup_notes(stack, effects, now_s)
+        yield from as_notes(_backup_notes(stack, effects, now_s))
         if effects.stops:
-            yield from _stop_notes(stack, effects, sizes)
-        yield from _drill_notes(stack, effects, now_s)
+            yield from as_notes(_stop_notes(stack, effects, sizes))
+        yield from as_notes(_drill_notes(stack, effects, now_s))
     elif effects.has_builds:
-        yield f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume"
+        yield Remark(f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume")
     else:
-        yield f"warning: the backup policy of stack {stack} covers no volume"
+        yield Remark.warning(f"the backup policy of stack {stack} covers no volume")
     for member in members:
         if member.dumped_by:
             unsaved = "whose other files, such as settings, are not saved"
-            yield f"backups hold the dump of {member.dumped_by} in place of volume {member.volume}, {unsaved}"
+            yield Remark(f"backups hold the dump of {member.dumped_by} in place of volume {member.volume}, {unsaved}")
     yield from effects.file_notes
-    yield from (
+    yield from as_notes(
         f"{outsider.title} is not in the stack's backup: {outsider.reason.text}" for outsider in effects.data.outside
     )
     for name in effects.unchecked:
-        yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
+        yield Remark.warning(f"restores and drills wait for the health check of {name}. If its image has none, add one")
 
 
 def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
@@ -257,7 +258,7 @@ def _stop_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | No
         yield from (stops, *stop_notes(items, stop_s, len(effects.stops), 0.0))
 
 
-def joining_notes(new: PolicyEffects, before: Sequence[WorkloadSpec]) -> Iterator[str]:
+def joining_notes(new: PolicyEffects, before: Sequence[WorkloadSpec]) -> Iterator[Remark]:
     """Warn about the volumes that give up their own policies to join the set.
 
     The backup before a release takes the stack as it runs, so it lacks the volumes that still have a policy.
@@ -267,30 +268,36 @@ def joining_notes(new: PolicyEffects, before: Sequence[WorkloadSpec]) -> Iterato
     joining = backup_policies(before).keys() & {member.volume for member in new.data.members}
     for volume in sorted(joining):
         yield (
-            f"warning: `before_release` covers volume {volume} only after this deploy. If that changes an image, first "
-            f"run `skep volume backup {volume} --wait`"
+            Remark.warning(
+                f"`before_release` covers volume {volume} only after this deploy. If that changes an image, first "
+                f"run `skep volume backup {volume} --wait`"
+            )
         )
 
 
-def displaced_notes(stacks: Mapping[str, str], after: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> Iterator[str]:
+def displaced_notes(
+    stacks: Mapping[str, str], after: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
+) -> Iterator[Remark]:
     """Name the volumes that a deploy takes out of other stacks' sets. `stacks` has the present stack of each."""
     for volume, stack in sorted(stacks.items()):
         for outsider in members_of(stack, None, after, pins).outside:
             if outsider.source == volume:
-                yield f"warning: stack {stack} no longer backs up volume {volume}: {outsider.reason.text}"
+                yield Remark.warning(f"stack {stack} no longer backs up volume {volume}: {outsider.reason.text}")
 
 
 def leaving_notes(
     stack: str, old: PolicyEffects, new: PolicyEffects | None, specs: Sequence[WorkloadSpec]
-) -> Iterator[str]:
+) -> Iterator[Remark]:
     """Name what the stack's sets no longer cover."""
     if new is None:
-        yield f"stack {stack} is no longer backed up as one. Its sets stay in repository {old.policy.to}"
+        yield Remark(f"stack {stack} is no longer backed up as one. Its sets stay in repository {old.policy.to}")
         return
     covered = {member.volume for member in new.data.members} | backup_policies(specs).keys()
     dumped = {member.volume for member in new.data.members if member.dumped_by}
     for member in old.data.members:
         if member.volume not in covered:
-            yield f"volume {member.volume} is no longer backed up. Its data expires with the earlier sets"
+            yield Remark(f"volume {member.volume} is no longer backed up. Its data expires with the earlier sets")
         elif member.dumped_by and member.volume not in dumped:
-            yield f"warning: the earlier sets have a dump of {member.volume}, which cannot be restored without `load`"
+            yield Remark.warning(
+                f"the earlier sets have a dump of {member.volume}, which cannot be restored without `load`"
+            )

@@ -6,6 +6,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.routes import Definition, Reachable, Route, services_of
@@ -17,13 +18,13 @@ _CONSEQUENCES = {
 }
 
 
-def clash_warnings(own: Sequence[Reachable], others: Sequence[Reachable]) -> list[str]:
+def clash_warnings(own: Sequence[Reachable], others: Sequence[Reachable]) -> list[Remark]:
     """A warning for each clash in which one of `own` takes part."""
     found = (*_shared_hosts(own, others), *_shared_definitions(own, others), *_shared_names(own, others))
-    return [f"warning: {text}" for text in dict.fromkeys(found)]
+    return [Remark.warning(text) for text in dict.fromkeys(found)]
 
 
-def warnings_among(stack: StackSpec, stacks: Sequence[StackSpec]) -> list[str]:
+def warnings_among(stack: StackSpec, stacks: Sequence[StackSpec]) -> list[Remark]:
     """The warnings for one of several stacks that are sent one by one. No plan of the server sees them together."""
     others = [service for other in stacks if other.name != stack.name for service in services_of(other)]
     return clash_warnings(services_of(stack), others)

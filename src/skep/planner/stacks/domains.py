@@ -6,6 +6,7 @@ from dataclasses import replace
 from skep.model.domains import PROXY_NETWORK
 from skep.model.errors import Fault
 from skep.model.json import list_at, number_at, object_at, value_at
+from skep.model.remarks import Remark
 from skep.model.routers import WRITABLE_VOLUME, has_health_check, implied_labels, router_labels, start_first_obstacle
 from skep.model.stack import ServiceOptions, StackService
 from skep.model.views import FieldView
@@ -97,7 +98,7 @@ def _taken(domain: str, rival: Reachable, *, is_orphan: bool) -> str:
 # --- Notes
 
 
-def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]) -> Iterator[str]:
+def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]) -> Iterator[Remark]:
     """Warn of ways around the router, and of middlewares that would turn it off. `after` is as above."""
     defined = {definition for service in after for definition in service.definitions}
     for service in services:
@@ -106,15 +107,19 @@ def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]
         if ports := _bypassing_ports(service):
             skipped = "HTTPS and its middlewares" if options.middlewares else "HTTPS"
             yield (
-                f"warning: {name} also answers on {listing(ports)}, without {skipped}. "
-                "Remove that from `ports`: the proxy does not need it"
+                Remark.warning(
+                    f"{name} also answers on {listing(ports)}, without {skipped}. "
+                    "Remove that from `ports`: the proxy does not need it"
+                )
             )
         for middleware in options.middlewares:
             short = middleware.removesuffix("@swarm")
             if "@" not in short and Definition("http", "middleware", short) not in defined:
                 yield (
-                    f"warning: {listing(list(options.domains))} will answer 404, because no service defines the "
-                    f"middleware {short} in its deploy.labels. For one from Traefik's own files, write {short}@file"
+                    Remark.warning(
+                        f"{listing(list(options.domains))} will answer 404, because no service defines the "
+                        f"middleware {short} in its deploy.labels. For one from Traefik's own files, write {short}@file"
+                    )
                 )
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from skep.model.json import list_at, object_at
 from skep.model.paths import PATH_LABEL, mounted_paths
+from skep.model.remarks import Remark
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.planner.volumes.swaps import by_hand_command, naming_edit
@@ -69,9 +70,9 @@ class PathChange:
         return f"the deploy is held, because {self.effect}. {self.remedy}. {self._way_past}"
 
     @property
-    def warning(self) -> str:
+    def warning(self) -> Remark:
         """The note in a plan, which may be that of a delivery or of a deploy by hand."""
-        return f"warning: {self.effect}. An install or a push of this is held. {self.remedy}. {self._way_past}"
+        return Remark.warning(f"{self.effect}. An install or a push of this is held. {self.remedy}. {self._way_past}")
 
     @property
     def _way_past(self) -> str:

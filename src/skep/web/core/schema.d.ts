@@ -81,6 +81,8 @@ export interface CancelRoundBody {
 }
 
 export interface ChangeView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   key: string;
   change: string;
   generation: number;
@@ -89,7 +91,6 @@ export interface ChangeView {
   effects: Array<EffectView>;
   stack: StackPlanView | null;
   rotated: Array<ObjectPlanView>;
-  notes: Array<string>;
   nextRunSeconds: number;
   nextRunsSeconds: Array<number>;
 }
@@ -663,10 +664,11 @@ export interface PlanBody {
 }
 
 export interface PlanView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   key: string;
   change: string;
   actions: Array<ActionView>;
-  notes: Array<string>;
   changed: Array<string>;
   fields: Array<FieldView>;
   effects: Array<EffectView>;
@@ -763,6 +765,11 @@ export interface RecoveryView {
   managers: number;
   group: string;
   recovered: boolean;
+}
+
+export interface Remark {
+  text: string;
+  severity: Severity;
 }
 
 export interface Remedy {
@@ -1062,6 +1069,8 @@ export interface SetView {
   restoreSeconds: number;
 }
 
+export type Severity = "note" | "warning";
+
 export interface SnapshotView {
   id: string;
   timeSeconds: number;
@@ -1086,20 +1095,22 @@ export interface SourcePlanBody {
 }
 
 export interface SourcePlanView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   branch: string;
   commit: CommitInfo;
   stacks: Array<SourceStackPlan>;
   hold: string;
   needsInstall: Array<string>;
-  notes: Array<string>;
 }
 
 export interface SourceStackPlan {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   name: string;
   action: SyncAction;
   plan: PlanView | null;
   faults: Array<string>;
-  notes: Array<string>;
 }
 
 export interface SourceStackView {
@@ -1252,10 +1263,11 @@ export interface StackPlanResult {
 }
 
 export interface StackPlanView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   services: Array<ServicePlanView>;
   objects: Array<ObjectPlanView>;
   totals: StackTotalsView;
-  notes: Array<string>;
   restores: number;
   plainEngine: boolean;
   unreachable: boolean;

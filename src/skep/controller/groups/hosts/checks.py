@@ -16,6 +16,7 @@ from skep.model.engine import Node
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.hosts import HostFacts, HostRecord, HostSpec
 from skep.model.nodes import address_of, disowned, label_drift
+from skep.model.remarks import Remark, as_notes, as_warnings
 from skep.model.spec import Key
 from skep.model.state import Role
 from skep.planner.explain.object_problems import listing
@@ -62,7 +63,7 @@ class HostChecks:
         self._groups = groups
         self._parts = groups.parts
 
-    async def check(self, parsed: Sequence[ParsedSpec], *, adopt: bool) -> Mapping[Key, tuple[str, ...]]:
+    async def check(self, parsed: Sequence[ParsedSpec], *, adopt: bool) -> Mapping[Key, tuple[Remark, ...]]:
         """Return the notes for each group. Raises InvalidError with all faults."""
         sources = {source.spec.key: source for source in parsed if self._groups.topology.lender(source.spec)}
         if not sources:
@@ -75,7 +76,7 @@ class HostChecks:
         checked = await self._log_in(groups, before)
         faults: list[Fault] = []
         warnings: defaultdict[Key, list[str]] = defaultdict(list)
-        notes: dict[Key, list[str]] = {}
+        notes: dict[Key, list[Remark]] = {}
         for name in dict.fromkeys(group.cluster for group in groups):
             own = [entry for entry in checked if entry.group.cluster == name]
             swarm = await self._swarm(name, own)
@@ -89,7 +90,7 @@ class HostChecks:
                     *_fixed_pool(group, before.get(group.spec.key), swarm),
                 ]
                 networks = await self._network_notes(group, own, swarm, listed_by(after.values(), name))
-                notes[group.spec.key] = [*networks, *_installs(group, checked)]
+                notes[group.spec.key] = [*networks, *as_notes(_installs(group, checked))]
             for entry in own:
                 key = entry.group.spec.key
                 index = list(entry.group.hosts).index(entry.host.address)
@@ -102,11 +103,11 @@ class HostChecks:
                 warnings[key] += await _evictions(entry, swarm)
         if faults:
             raise InvalidError(faults)
-        return {key: (*(f"warning: {text}" for text in warnings[key]), *notes[key]) for key in sources}
+        return {key: (*as_warnings(warnings[key]), *notes[key]) for key in sources}
 
     async def _network_notes(
         self, group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm, listed: Collection[str]
-    ) -> list[str]:
+    ) -> list[Remark]:
         hosts = {entry.host.address: entry.facts for entry in checked if entry.facts}
         own = {address: facts for address, facts in hosts.items() if address in group.hosts}
         notes = [*exposure_notes(own, [*listed, *map(address_of, (swarm.nodes or {}).values())])]

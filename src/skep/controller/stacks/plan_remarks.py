@@ -1,0 +1,64 @@
+"""Collects the notes and warnings of a stack's plan that follow from its survey alone."""
+
+from collections.abc import Sequence
+
+from skep.controller.repository.stack_history import (
+    since_deletion,
+)
+from skep.controller.stacks.objects import contents_of
+from skep.controller.stacks.routing import routing_notes
+from skep.controller.stacks.survey import StackSurvey
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.remarks import Remark, as_notes
+from skep.model.views import (
+    ServicePlanView,
+)
+from skep.planner.stacks import compose_projects, compose_rules
+from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.objects import data_of
+from skep.planner.volumes.paths import path_notes
+from skep.store.documents import SpecDocument
+
+
+def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[Remark]:
+    """The remarks about the stack's files, in the order of the plan. `services` are the plans of its services."""
+    return [
+        *_path_notes(survey),
+        *routing_notes(survey, services),
+    ]
+
+
+def _path_notes(survey: StackSurvey) -> list[Remark]:
+    """Return the warnings about changed paths, and what each new path becomes. A rollback is never held."""
+    if survey.rollback:
+        return [Remark.warning(f"{change.effect}. A rollback moves no data") for change in survey.path_changes()]
+    warnings = [change.warning for change in survey.path_changes()]
+    if survey.changes_rules():
+        warnings.append(Remark.warning(f"{compose_rules.rules_text(survey.spec)}. Check each changed value"))
+    return [*warnings, *as_notes(path_notes(survey.spec.contents, survey.earlier_contents()))]
+
+
+def cluster_remarks(survey: StackSurvey, before: SpecDocument | None) -> list[Remark]:
+    """Return the plan's notes about the cluster, about Compose projects, and about a pause."""
+    notes = (
+        list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINER_CLUSTERS else []
+    )
+    notes += compose_projects.notes(survey.new_workloads(), survey.containers)
+    if survey.unreachable:
+        waits = "the rollback is checked when it responds" if survey.rollback else "the deploy waits for it"
+        notes.append(f"not compared with the cluster, and {waits}: {survey.unreachable}")
+        notes += _memory_notes(survey, before)
+    if before and before.paused and not before.paused.automatic:
+        notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
+    return [*as_notes(notes)]
+
+
+def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
+    """Name the configs and secrets that no successful deploy has sent to the unreachable cluster."""
+    history = since_deletion(before) if before else ()
+    deployed = contents_of([one for one in history if one.deploy and one.deploy.succeeded])
+    known = {(kind, data.deployed_as) for contents in deployed for kind, data in data_of(contents)}
+    sent = ((kind, data) for kind, data in data_of(survey.spec.contents) if data.content is not None)
+    names = ", ".join(f"{kind} {data.name}" for kind, data in sent if (kind, data.deployed_as) not in known)
+    loss = "A restart or a change of leader drops it; then deploy the same files again"
+    return [f"the content of {names} waits only in this server's memory. {loss}"] if names else []

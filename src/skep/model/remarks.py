@@ -1,0 +1,58 @@
+"""The lines of a plan that describe no single change: notes and warnings, each with its severity."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Self
+
+from skep.model.phrases import WARNING
+
+
+class Severity(StrEnum):
+    """The weight of a remark."""
+
+    NOTE = "note"
+    WARNING = "warning"
+
+
+@dataclass(frozen=True, slots=True)
+class Remark:
+    """A line of a plan."""
+
+    text: str
+    severity: Severity = Severity.NOTE
+
+    @classmethod
+    def warning(cls, text: str) -> Self:
+        return cls(text, Severity.WARNING)
+
+    @classmethod
+    def parse(cls, note: str) -> Self:
+        """Read an entry of `notes`. Servers before 0.6 send no `remarks`."""
+        warning = WARNING.read(note)
+        return cls.warning(warning["text"]) if warning else cls(note)
+
+    def __str__(self) -> str:
+        """The remark as an entry of `notes`."""
+        return self.text if self.severity is Severity.NOTE else WARNING(text=self.text)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Remarked:
+    """The base of the views that have remarks. `notes` repeats them as the plain texts that older clients read."""
+
+    remarks: tuple[Remark, ...] = ()
+    notes: tuple[str, ...] = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "notes", tuple(map(str, self.remarks)))
+
+
+def as_notes(texts: Iterable[str]) -> tuple[Remark, ...]:
+    """A note for each text."""
+    return tuple(map(Remark, texts))
+
+
+def as_warnings(texts: Iterable[str]) -> tuple[Remark, ...]:
+    """A warning for each text."""
+    return tuple(map(Remark.warning, texts))
