@@ -17,6 +17,12 @@ _SERVERS: dict[str, Server] = {
 }
 """By the last part of an image's name, its server."""
 
+_OTHER_STORES = re.compile(
+    r"(redis|redis-stack|valkey|keydb|memcached|clickhouse|elasticsearch|opensearch"
+    r"|mysql|percona|mongodb|mongodb-community|mongodb-enterprise)(-server)?"
+)
+"""The last parts of the names of further databases and caches. skep knows nothing about their files."""
+
 _OFFICIAL_LAYOUT = re.compile(
     r"(.*/library/)?(postgres|mariadb)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
 )
@@ -44,6 +50,11 @@ def server_in(image: str) -> Server:
     if _PG_TAG.search(_tag_of(image)):
         return "postgres"
     return _SERVERS.get(repository(image).rpartition("/")[2], "")
+
+
+def is_data_store(image: str) -> bool:
+    """Whether an image is known to have a database or a cache such as Redis."""
+    return bool(server_in(image) or _OTHER_STORES.fullmatch(repository(image).rpartition("/")[2]))
 
 
 def has_own_layout(image: str) -> bool:

@@ -29,16 +29,49 @@ class Defaults:
     backup_while: the `while` of every form of `backup`.
     short_form_before_release: the `before_release` of a stack's `backup: NAME`.
     rebuild_images: the images with which a rebuild starts a stack, without --images or --build.
+    keeps_connections_alive: services with `database` or under `x-skep.compose` get the sysctl `KEEPALIVE`.
+
+    These apply only under `x-skep.compose`:
+
+    closes_needless_ports: the ports of databases, and those that a domain replaces, are left out.
+    adapts_containers: services get time to start and suitable host names, and lose the mount of /etc/timezone.
+    mounts_settings_folders: a small `./folder` with files becomes configs, and is no error.
+    builds_named_images: `build` can have an effect beside `image`.
     """
 
     name: DefaultsName
     backup_while: While
     short_form_before_release: BeforeRelease
     rebuild_images: RebuildImages
+    keeps_connections_alive: bool
+    closes_needless_ports: bool
+    adapts_containers: bool
+    mounts_settings_folders: bool
+    builds_named_images: bool
 
 
-OLD_DEFAULTS = Defaults("", backup_while="stopped", short_form_before_release=WITHOUT_STOP, rebuild_images="folder")
-NEW_DEFAULTS = Defaults("0.6", backup_while="frozen", short_form_before_release=AUTO, rebuild_images="set")
+OLD_DEFAULTS = Defaults(
+    "",
+    backup_while="stopped",
+    short_form_before_release=WITHOUT_STOP,
+    rebuild_images="folder",
+    keeps_connections_alive=False,
+    closes_needless_ports=False,
+    adapts_containers=False,
+    mounts_settings_folders=False,
+    builds_named_images=False,
+)
+NEW_DEFAULTS = Defaults(
+    "0.6",
+    backup_while="frozen",
+    short_form_before_release=AUTO,
+    rebuild_images="set",
+    keeps_connections_alive=True,
+    closes_needless_ports=True,
+    adapts_containers=True,
+    mounts_settings_folders=True,
+    builds_named_images=True,
+)
 
 DEFAULTS: Mapping[str, Defaults] = {defaults.name: defaults for defaults in (OLD_DEFAULTS, NEW_DEFAULTS)}
 """All defaults, by name."""

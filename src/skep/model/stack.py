@@ -21,6 +21,9 @@ UNSUPPORTED = "Unsupported"
 CREATED_SOURCES = "CreatedSources"
 """A key of `engine_only`, with the targets of the bind mounts whose missing source a plain Engine creates."""
 
+KEEPALIVE = {"net.ipv4.tcp_keepalive_time": "600"}
+"""The sysctl that keeps idle connections open. IPVS, which is behind a service's address, forgets them after 900 s."""
+
 ResolveImage = Literal["always", "changed", "never"]
 
 LeftField = Literal["image", "replicas"]

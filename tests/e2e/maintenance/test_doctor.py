@@ -33,7 +33,7 @@ def troubles(world: World) -> Findings:
     assert done.stdout, done.stderr + world.skep.last_words()
     view = json.loads(done.stdout)
     found = {(one["check"], one["node"] or one["network"], one["result"]): one for one in view["findings"]}
-    assert {check for check, _, _ in found} == set(Check) - OF_SITES
+    assert {check for check, _, _ in found} - {Check.PORTS} == set(Check) - OF_SITES
     has_failed = any(result in ("failed", "unknown") for _, _, result in found)
     assert (done.returncode, view["passed"]) == (int(has_failed), not has_failed)
     usual = {("ipvs", "ok")} if Path("/proc/net/ip_vs").exists() else {("ipvs", "warning")}

@@ -117,7 +117,9 @@ def test_doctor_reports_a_port_on_loopback_until_it_is_closed(laptop: Laptop) ->
     web = {"image": "web:1", "ports": ["127.0.0.1:5433:5432", "80:80"]}
     laptop.write("shop", web=web)
     assert laptop.install() == DEPLOYED
-    [detail] = findings()
+    listed, detail = findings()
+    assert listed == "open to everybody who can reach the hosts: 80, 5433 of shop_web"
     assert detail.endswith("although the stack file names one: port 5433 of shop_web (127.0.0.1)")
     laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
-    assert (laptop.install(), findings()) == (DEPLOYED, [])
+    assert laptop.install() == DEPLOYED
+    assert findings() == ["open to everybody who can reach the hosts: 80 of shop_web"]

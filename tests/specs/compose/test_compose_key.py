@@ -121,7 +121,7 @@ def test_a_bridge_becomes_an_overlay() -> None:
 def test_a_port_on_loopback_is_left_out(port: str) -> None:
     stack = read(web(f"ports: [{port}, '0.0.0.0:80:80']") + KEY)
     assert [port["TargetPort"] for port in body(stack)["EndpointSpec"]["Ports"]] == [80]
-    assert messages(stack)[0].startswith("left out, because a Swarm would open this port on every address")
+    assert messages(stack)[0].startswith("ports left out, because a Swarm would open them to everybody: 81 of web")
 
 
 def test_a_port_on_another_address_is_refused() -> None:

@@ -27,6 +27,7 @@ from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_network, references
+from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 
@@ -46,7 +47,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     yield from _external_faults(survey)
     yield from _object_faults(survey)
     if survey.cluster.kind is ClusterKind.SWARM:
-        yield from _port_faults(survey)
+        yield from dict.fromkeys(_port_faults(survey))
         yield from _port_swap_faults(survey)
         yield from swarm_service_faults(survey.workloads)
         yield from _swarm_object_faults(survey)
@@ -281,8 +282,19 @@ def _port_faults(survey: StackSurvey) -> Iterator[Fault]:
         for port in (port for port, mode in ports.items() if live.get(workload.name, {}).get(port) != mode):
             for other in (name for name in after if name != workload.name and port in after[name]):
                 if is_port_taken(port, (workload.name, other), after):
-                    advice = "Use --prune to remove it" if other in survey.orphans() else "Choose another port"
-                    yield Fault(f"port {port} is also published by {other}. {advice}", f"{_path(workload)}.ports")
+                    yield from _taken_port(survey, workload, port, other)
+
+
+def _taken_port(survey: StackSurvey, workload: WorkloadSpec, port: str, other: str) -> Iterator[Fault]:
+    """The fault for a port that `other` has too. If both are new, the site's proxy leaves it to the other stack."""
+    path = f"{_path(workload)}.ports"
+    sent = [spec for spec in survey.neighbours if isinstance(spec, StackSpec)]
+    is_sent = any(service.body["Name"] == other for stack in sent for service in stack.contents.services)
+    if (other, port) in proxy_ports([*survey.other_stacks, *sent]):
+        yield Fault(proxy_clash_text(origin_of(workload), survey.spec, other), path)
+    elif other in survey.services or not is_sent or (workload.name, port) not in proxy_ports([survey.spec]):
+        advice = "Use --prune to remove it" if other in survey.orphans() else "Choose another port"
+        yield Fault(f"port {port} is also published by {other}. {advice}", path)
 
 
 def _port_swap_faults(survey: StackSurvey) -> Iterator[Fault]:

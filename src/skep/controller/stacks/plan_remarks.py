@@ -16,6 +16,7 @@ from skep.model.views import (
 from skep.planner.stacks import compose_projects, compose_rules
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.objects import data_of
+from skep.planner.stacks.ports import port_remarks
 from skep.planner.volumes.paths import path_notes
 from skep.store.documents import SpecDocument
 
@@ -25,6 +26,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
     return [
         *_path_notes(survey),
         *routing_notes(survey, services),
+        *_open_ports(survey, services),
     ]
 
 
@@ -36,6 +38,12 @@ def _path_notes(survey: StackSurvey) -> list[Remark]:
     if survey.changes_rules():
         warnings.append(Remark.warning(f"{compose_rules.rules_text(survey.spec)}. Check each changed value"))
     return [*warnings, *as_notes(path_notes(survey.spec.contents, survey.earlier_contents()))]
+
+
+def _open_ports(survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[Remark]:
+    """List the ports on a Swarm, unless the deploy changes no service."""
+    has_changes = any(service.change not in ("unchanged", "orphaned") for service in services)
+    return port_remarks(survey.spec) if has_changes and survey.cluster.kind not in CONTAINER_CLUSTERS else []
 
 
 def cluster_remarks(survey: StackSurvey, before: SpecDocument | None) -> list[Remark]:

@@ -11,6 +11,6 @@ host's files are mounted read-only.
 These modules turn reports and listings into findings: `swarm_checks.py` (quorum, nodes, versions),
 `node_checks.py` (disks, clocks, certificates), `network_checks.py` (the hosts' own networks), `overlay.py`
 (packets between nodes), `subnets.py` (free addresses), `mounts.py` (files in anonymous volumes),
-`port_checks.py` (ports meant for one address) and `domain_checks.py` (proxies and domains).
+`port_checks.py` (published ports) and `domain_checks.py` (proxies and domains).
 `problems.py` turns the findings of scheduled checkups into problems. `lost_images.py` judges the registries' answers.
 """

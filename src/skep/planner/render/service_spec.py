@@ -357,7 +357,12 @@ def needs_canary(spec: WorkloadSpec, changed: Sequence[str], *, recreates: bool)
 
 def has_health_check(spec: WorkloadSpec) -> bool:
     """Whether the spec has a health check. The image's own check is not considered."""
-    return spec.health_check is not None and spec.health_check.test[:1] != ("NONE",)
+    check = spec.health_check
+    if check is None or check.test[:1] == ("NONE",):
+        return False
+    if spec.stack and spec.stack.options.compose:  # its start period may be a default, for an image without a check
+        return bool(check.test or check.interval_s or check.timeout_s or check.retries)
+    return True
 
 
 def serves(spec: WorkloadSpec) -> bool:

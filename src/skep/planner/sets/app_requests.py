@@ -17,7 +17,7 @@ from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import literal, with_workload
 from skep.model.restic import HELPER_LABEL
-from skep.model.stack import ServiceOptions
+from skep.model.stack import KEEPALIVE, ServiceOptions
 from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 from skep.planner.runs.copies import sealed
@@ -219,6 +219,8 @@ def app_service(order: AppOrder, original: Original, labels: Mapping[str, str]) 
         container[key] = map_strings(container[key], lambda text: with_workload(text, original.name))
     template = object_at(original.spec, "TaskTemplate")
     if order.role is AppRole.DUMP:  # only a dump may reach the live services
+        sysctls = object_at(original.container, "Sysctls")
+        container["Sysctls"] = {name: sysctls.get(name, value) for name, value in KEEPALIVE.items()}
         networks = [value_at(network, "Target") for network in list_at(template, "Networks")]
     else:
         networks = [order.name if order.role is AppRole.COPY else order.copy]

@@ -110,7 +110,9 @@ def _misled(
 def _name_warning(name: str, caller: Reachable, meant: Reachable, strangers: Sequence[tuple[str, Reachable]]) -> str:
     services = listing(sorted({service.name for _, service in strangers}))
     networks = listing(sorted({network for network, _ in strangers}))
+    has_only_hostnames = all(service.hostname == name for _, service in strangers)
+    alternative = f", or remove the `hostname` of {services}" if has_only_hostnames else ""
     return (
         f"calls from {caller.name} to {name} may reach {services} instead of {meant.name}, through the network "
-        f"{networks}. Call it by its full name, {meant.name}"
+        f"{networks}. Call it by its full name, {meant.name}{alternative}"
     )

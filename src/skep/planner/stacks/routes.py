@@ -53,7 +53,7 @@ class Reachable:
     """A service as proxies and other services find it. `name` is its full name, and `stack` may be empty.
 
     definitions: the settings of each of its definitions, with their names in lower case.
-    names: its names in Docker's DNS, by network.
+    names: its names in Docker's DNS, by network. They include its `hostname`, which Docker registers on each.
     """
 
     name: str
@@ -61,6 +61,7 @@ class Reachable:
     definitions: Mapping[Definition, Mapping[str, str]]
     routes: tuple[Route, ...]
     names: Mapping[str, frozenset[str]]
+    hostname: str
 
     @property
     def hosts(self) -> set[str]:
@@ -75,12 +76,14 @@ def reachable(body: JsonObject, network_names: Mapping[str, str]) -> Reachable:
     definitions = _definitions(labels)
     routers = (settings for one, settings in definitions.items() if (one.protocol, one.kind) == ("http", "router"))
     routes = tuple(dict.fromkeys(route for settings in routers for route in _routes(settings)))
+    hostname = str(value_at(body, "TaskTemplate", "ContainerSpec", "Hostname") or "").lower()
+    fixed_names = (name, hostname) if hostname and "{{" not in hostname else (name,)
     names = {}
     for network in list_at(body, "TaskTemplate", "Networks") or list_at(body, "Networks"):
         target = str(value_at(network, "Target"))
-        aliases = (name, *list_at(network, "Aliases"))
+        aliases = (*fixed_names, *list_at(network, "Aliases"))
         names[network_names.get(target, target)] = frozenset(str(alias).lower() for alias in aliases)
-    return Reachable(name, labels.get(NAMESPACE_LABEL, ""), definitions, routes, names)
+    return Reachable(name, labels.get(NAMESPACE_LABEL, ""), definitions, routes, names, hostname)
 
 
 def services_of(stack: StackSpec) -> list[Reachable]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from skep.model.json import Json
 from skep.model.stack import NAMESPACE_LABEL
 from skep.specs.compose.report import CHARACTERS, Place, Report
-from skep.specs.compose.shapes import Section
+from skep.specs.compose.shapes import EXTENSION, Section
 
 
 def omit_empty(**fields: Json) -> dict[str, Json]:
@@ -66,3 +66,10 @@ class Namespace:
             repeated = definition if kind == "volumes" else self.name(key, definition)
             self.report.count(CHARACTERS, len(repr(repeated)), place)
         return definition
+
+
+def has_several_tasks(service: Section) -> bool:
+    """Whether a service may run more than one container at a time."""
+    deploy = service.section("deploy")
+    counts = (deploy.get("replicas", 1), service.get("scale", 1), service.section(EXTENSION).get("replicas_per_run", 1))
+    return deploy.get("mode") in ("global", "global-job") or any(count > 1 for count in counts)

@@ -6,7 +6,7 @@ from its working directory or its shell. It never reads a context, which the ser
 
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any
@@ -15,10 +15,11 @@ from skep.model.build_record import BuildRecord, image_of
 from skep.model.builds import UNBUILT
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE
+from skep.model.images import normal
 from skep.model.json import JsonObject
 from skep.model.stack import StackData
 from skep.specs.compose.bodies import Namespace
-from skep.specs.compose.host import Host
+from skep.specs.compose.host import Host, absolute
 from skep.specs.compose.merge import ComposeMerger
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import Context, Section, Shape, list_of, literal_text, pairs, text
@@ -86,22 +87,53 @@ def build_key(node: Node, place: Place, context: Context) -> list[_Written] | No
 
 
 def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
-    """The builds of the active services, without their secrets. Each of these services gets its `image`, in place."""
+    """The builds of the active services, without their secrets.
+
+    Each of these services gets its `image` in place, and so do the services that only name the same image.
+    """
     # The folder names the records, since a deploy by hand may give the stack another name.
     stack = posixpath.basename(host.stack_folder.directory) if host.stack_folder else namespace.stack
+    services = namespace.project.section("services")
     builds = []
-    for name, service in namespace.project.section("services").items():
+    by_name: dict[str, str] = {}
+    for name, service in services.items():
         if "build" not in service.places or host.records is None:
             continue
         place = service.at("build")
-        if "image" in service.places:
-            namespace.report.warn(place, "ignored: a service with an image is never built; to build it, remove `image`")
+        if "image" in service.places and (reason := _reason_to_pull(service, namespace.report)):
+            namespace.report.warn(place, f"ignored: {reason}")
             continue
         keys = _resolved(service.get("build", ()), host.directory, namespace.report)
         build = ServiceBuild(stack, name, keys, host.records().get(f"{stack}/{name}"), place)
+        if "image" in service:
+            by_name.setdefault(normal(service["image"]), build.image)
         service.put("image", build.image, place)
         builds.append(build)
+    for service in services.values():
+        if "image" in service and "build" not in service.places:
+            service["image"] = by_name.get(normal(service["image"]), service["image"])
     return builds
+
+
+def _reason_to_pull(service: Section, report: Report) -> str:
+    """Why a service with both `image` and `build` is not built, or "".
+
+    Compose first tries to pull. Published files count on that, and often come without their Dockerfile.
+    """
+    if not report.compose_defaults.builds_named_images:
+        return "a service with an image is never built; to build it, remove `image`"
+    default = "missing" if "/" in service.get("image", "") else "build"
+    is_built = (service.get("pull_policy") or default) == "build"
+    return "" if is_built else "the image is pulled, as in Compose; to build it, set `pull_policy: build`"
+
+
+def written_contexts(project: Section) -> Iterator[str]:
+    """The absolute path of each context that the active services name, also if its build is ignored."""
+    for service in project.section("services").values():
+        for layer in service.get("build", ()):
+            node = layer.node.value.get("context") if isinstance(layer.node.value, dict) else layer.node
+            written = node.value if node and isinstance(node.value, str) else "."
+            yield absolute(layer.context.directory, written)
 
 
 def unbuilt_faults(builds: Sequence[ServiceBuild], then: str) -> tuple[Fault, ...]:

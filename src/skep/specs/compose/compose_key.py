@@ -5,7 +5,6 @@ Swarm: a missing `restart` still restarts, and the keys that a Swarm ignores bec
 """
 
 from contextlib import suppress
-from ipaddress import ip_address
 
 from skep.specs.compose import scalars
 from skep.specs.compose.engine_only import TMPFS_OPTIONS, tmpfs_options
@@ -14,14 +13,6 @@ from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.yaml_tree import Node, parse
 
 _SHARED_MEMORY = "/dev/shm"
-_LEFT_OUT = (
-    "left out, because a Swarm would open this port on every address. Other services still reach it by name. "
-    "For visitors, give the service `x-skep: {domain: NAME, port: PORT}`"
-)
-_OTHER_ADDRESS = (
-    "a Swarm cannot keep a port to one address, and would open it on every address of every node. "
-    "Remove the entry, or remove the address if everybody may reach the port"
-)
 _SHARED_NETWORK = (
     "a Swarm cannot share a container's network, so this service's traffic would bypass the other one, such as a VPN. "
     "If that is harmless, remove the line, and let the services reach each other by name"
@@ -64,21 +55,8 @@ def adapt_to_swarm(project: Section, report: Report) -> None:
     for service in project.section("services").values():
         if service.get("network_mode", "").startswith(("service:", "container:")):
             report.error(service.at("network_mode"), _SHARED_NETWORK)
-        if "ports" in service:
-            service["ports"] = [port for port in service["ports"] if _is_published(port, report)]
         if mounts := _memory_mounts(service, report):
             service["volumes"] = [*service.get("volumes", ()), *mounts]
-
-
-def _is_published(port: Section, report: Report) -> bool:
-    """Whether a port is meant for every address. Reports any other."""
-    if not port.get("host_ip"):
-        return True
-    if ip_address(port["host_ip"]).is_loopback:
-        report.warn(port.place, _LEFT_OUT)
-    else:
-        report.error(port.place, _OTHER_ADDRESS)
-    return False
 
 
 def _memory_mounts(service: Section, report: Report) -> list[Section]:

@@ -26,6 +26,9 @@ from skep.specs.compose.yaml_tree import Node, parse
 CHAIN_MAX = 32
 """The longest chain of `include` or `extends`."""
 
+OFF = "off"
+"""The profile that skep advises for a service that should not run. It gets no warning."""
+
 
 @dataclass(frozen=True, slots=True)
 class _Scope:
@@ -167,8 +170,9 @@ class Loader:
         for definition in (*document.section("configs").values(), *document.section("secrets").values()):
             if "environment" in definition:
                 definition["variable_value"] = scope.variables.get(definition["environment"], definition.place)
+        overrides = set(services) if self._report.has_compose_key else set()
         for entry in document.pop("include", ()):
-            self._include(document, entry, replace(scope, parents=(*scope.parents, path)))
+            self._include(document, entry, replace(scope, parents=(*scope.parents, path)), overrides)
         return document
 
     def _document(self, path: str, place: Place, scope: _Scope) -> Section | None:
@@ -192,8 +196,11 @@ class Loader:
         document: Section | None = context.read(STACK_FILE, root, Place(file, root.line))
         return document
 
-    def _include(self, document: Section, entry: Section, parent: _Scope) -> None:
-        """Load an entry of `include`, and add its services and objects to the document."""
+    def _include(self, document: Section, entry: Section, parent: _Scope, overrides: set[str]) -> None:
+        """Load an entry of `include`, and add its services and objects to the document.
+
+        overrides: the document's own services that may still be merged over an included one of their name.
+        """
         if not entry["path"]:
             return
         self._report.count(FILES, len(entry["path"]), entry.place)
@@ -209,7 +216,12 @@ class Loader:
                 place = definition.place
                 if name not in ours:
                     ours.put(name, definition, place)
-                elif ours[name] != definition:
+                elif ours[name] == definition:
+                    continue
+                elif kind == "services" and name in overrides:
+                    overrides.remove(name)
+                    ours[name] = ComposeMerger(self._report).service(definition, ours[name])
+                else:
                     self._report.error(ours.at(name), f"is also defined at {place.file}:{place.line}; rename one")
 
     def _extended(
@@ -273,7 +285,7 @@ class Loader:
             self._report.warn(Place(), f"no service has the profile {profile}{self._report.suggest(profile, known)}")
         disabled = {name: service for name, service in services.items() if not self._is_enabled(service)}
         switch = "COMPOSE_PROFILES in .env" if self._report.is_folder else "--profile"
-        for service in disabled.values():
+        for service in (service for service in disabled.values() if service["profiles"] != [OFF]):
             self._report.warn(service.at("profiles"), f"the service is left out; enable it with {switch}")
         project.update(services=services.without(*disabled), disabled=Section(services.place, **disabled))
 

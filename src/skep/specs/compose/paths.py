@@ -9,12 +9,13 @@ import json
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from itertools import islice
+from dataclasses import dataclass, replace
+from itertools import accumulate, islice
 
 from skep.model.folder import SUFFIX
 from skep.model.paths import PATH_LABEL, path_key
-from skep.specs.compose.bodies import Namespace, is_external
+from skep.specs.compose.bodies import Namespace, has_several_tasks, is_external
+from skep.specs.compose.builds import written_contexts
 from skep.specs.compose.host import Files, StackFolder
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.objects import DATA_NAME_MAX
@@ -27,7 +28,11 @@ PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".DS_Store")
 LISTED_MAX = 8
 """The most files of a folder for which an error prints the `configs` lines."""
 
+SETTINGS_MAX = 50
+"""The most files of a folder that becomes configs."""
+
 SCRIPT_MODE = 0o555
+FOLDER_MODE = 0o755
 
 _FILE_NAME = re.compile(r".+\.(?!d$)[a-zA-Z][a-zA-Z0-9]{0,9}|[A-Z][a-z]+file|\.(?:env|ht[a-z]+|[a-z]+rc)")
 _SQLITE = b"SQLite format 3\0"
@@ -37,11 +42,15 @@ _IMPORT = 'To copy files into it, see "Bring existing data" in docs/deploy.md'
 
 @dataclass(frozen=True, slots=True)
 class _Use:
-    """A mount of a path by a service. `path` is written from the stack's folder."""
+    """A mount of a path by a service. `path` is written from the stack's folder.
+
+    targets: those of all mounts, configs and secrets that the stack file gives the service.
+    """
 
     service: Section
     mount: Section
     path: str
+    targets: frozenset[str]
 
     @property
     def place(self) -> Place:
@@ -60,6 +69,12 @@ class _Use:
     def key(self) -> str:
         return path_key(self.path)
 
+    def below(self, name: str) -> "_Use":
+        """The mount of a single file or folder inside this folder."""
+        mount = self.mount.without()
+        mount.update(source=f"{self.source}/{name}", target=posixpath.normpath(posixpath.join(self.target, name)))
+        return replace(self, mount=mount, path=f"{self.path}/{name}")
+
 
 def replace_paths(namespace: Namespace, folder: StackFolder, files: Files) -> None:
     """Replace each mount of a path in the project, in place. A mount with an error becomes a volume."""
@@ -76,6 +91,8 @@ class _Replacer:
         self._declared = set(self._project.section("volumes").places)
         """The keys of the user's own volumes. With such a key, any path but a file is that volume."""
         self._volume_uses: list[_Use] = []
+        self._source_folders = {folder.directory, *written_contexts(self._project)}
+        """A path that holds one of these has source code or the stack's own files, and never becomes configs."""
 
     def run(self) -> None:
         services = self._project.section("services")
@@ -89,12 +106,14 @@ class _Replacer:
         """A copy of a service without paths. The original may share its parts with a service that extends it."""
         service = written.without()
         service["volumes"] = []
+        entries = (entry for kind in ("volumes", "configs", "secrets") for entry in written.get(kind, ()))
+        targets = frozenset(posixpath.normpath(entry.get("target", "")) for entry in entries)
         for mount in written["volumes"]:
             if RELATIVE not in mount:
                 service["volumes"].append(mount)
                 continue
             path = posixpath.relpath(mount["source"], self._folder.directory)
-            self._add(_Use(service, mount, path if path.split("/")[0] in (".", "..") else f"./{path}"))
+            self._add(_Use(service, mount, path if path.split("/")[0] in (".", "..") else f"./{path}", targets))
         return service
 
     def _add(self, use: _Use) -> None:
@@ -106,13 +125,16 @@ class _Replacer:
             return
         else:
             try:
-                self._check_folder(use)
+                found = self._files_in(use)
             except NotADirectoryError:
                 self._add_config(use)
                 return
             except OSError as error:
                 advice = "Move it into the stack's folder, or mount a named volume or an absolute path on the hosts"
                 self._fail(use, f"cannot be used: {error.strerror}. {advice}")
+            else:
+                self._add_folder(use, found)
+                return
         self._add_volume(use)
 
     def _fail(self, use: _Use, fault: str) -> None:
@@ -121,18 +143,24 @@ class _Replacer:
 
     # --- The folder
 
-    def _check_folder(self, use: _Use) -> None:
-        """Report a folder with files, or else note the use of a volume. Raises NotADirectoryError for a file."""
+    def _files_in(self, use: _Use) -> list[str]:
+        """The first files of a folder, or none if it is a declared volume. Raises NotADirectoryError for a file."""
         try:
             names = sorted(self._folder.entries(use.source))
         except FileNotFoundError:
             self._require_absent(use.source)
             names = []
-        found = [] if use.key in self._declared else list(islice(self._walk(use, "", names), LISTED_MAX + 1))
-        if found:
-            self._fail(use, _full_folder_fault(use, found))
-        else:
+        return [] if use.key in self._declared else list(islice(self._walk(use, "", names), SETTINGS_MAX + 1))
+
+    def _add_folder(self, use: _Use, found: Sequence[str]) -> None:
+        if not found:
             self._volume_uses.append(use)
+            self._add_volume(use)
+        elif fault := self._settings_fault(use, found):
+            self._fail(use, fault)
+            self._add_volume(use)
+        else:
+            self._add_settings(use, found)
 
     def _require_absent(self, source: str) -> None:
         """Raise OSError if a path that cannot be opened leads through a broken link or a file."""
@@ -158,6 +186,42 @@ class _Replacer:
             else:
                 yield from self._walk(use, name, inner)
 
+    # --- Folders of settings
+
+    def _settings_fault(self, use: _Use, found: Sequence[str]) -> str:
+        """Why a folder with these files cannot become configs, or ""."""
+        if not self._report.compose_defaults.mounts_settings_folders:
+            return _full_folder_fault(use, found, "is a folder with files")
+        if any(f"{folder}/".startswith(f"{use.source}/") for folder in self._source_folders):
+            return _full_folder_fault(use, found, "holds the stack's own files or the context of a build")
+        if len(found) > SETTINGS_MAX:
+            return _full_folder_fault(use, found, f"is a folder with more than {SETTINGS_MAX} files")
+        return ""
+
+    def _add_settings(self, use: _Use, found: Sequence[str]) -> None:
+        """Mount a folder's files as configs. The tmpfs below them hides the image's files, and refuses writes."""
+        for_data = f"If the service keeps data there, {_declare(use)}. That volume does not get these files"
+        for name in (name for name in found if not self._is_covered(use, name)):
+            file = use.below(name)
+            content = self._files.content(file.source, use.place)
+            if content and (fault := _content_fault(file, content)):
+                self._fail(use, f"cannot become configs: {name} {fault}. {for_data}")
+                return
+            if content is not None:
+                self._add_file("configs", file, content)
+        options = Section(use.place, mode=FOLDER_MODE)
+        use.service["volumes"].append(
+            Section(use.place, type="tmpfs", target=use.target, read_only=True, tmpfs=options)
+        )
+        if not use.mount.get("read_only"):
+            effect = f"{use.place.quote(use.path)} becomes configs, so writes to it fail"
+            self._report.warn(use.place, f"{effect}. If that is right, add `:ro`. {for_data}")
+
+    def _is_covered(self, use: _Use, name: str) -> bool:
+        """Whether a file of the folder lies under another mount of the service, or in a path that is a volume."""
+        steps = map(use.below, accumulate(name.split("/"), posixpath.join))
+        return any(step.target in use.targets or step.key in self._declared for step in steps)
+
     # --- Files
 
     def _add_config(self, use: _Use) -> None:
@@ -167,20 +231,22 @@ class _Replacer:
         if fault := _content_fault(use, content):
             self._fail(use, fault)
             return
-        reference = self._add_file("configs", use)
-        if content.startswith(b"#!"):
-            reference["mode"] = SCRIPT_MODE
+        self._add_file("configs", use, content)
 
-    def _add_file(self, kind: str, use: _Use) -> Section:
-        """Define a config or secret, and return the service's new reference to it."""
+    def _add_file(self, kind: str, use: _Use, content: bytes | None = None) -> None:
+        """Define a config or secret, and give it to the service. The `content` of a secret is not read here."""
         key = path_key(use.path, min(len(use.key), DATA_NAME_MAX - len(self._stack) - 1))
         definition = Section(use.place, labels=Section(use.place, **{PATH_LABEL: use.path}))
-        definition.put("file", use.source, use.place)
+        if content == b"":  # Docker refuses an empty config
+            definition.put("content", "\n", use.place)
+        else:
+            definition.put("file", use.source, use.place)
         if self._define(kind, key, definition) != definition:
             self._fail(use, f"needs the key {key}, which the top-level {kind} already have; rename that one")
         reference = Section(use.place, source=key, target=use.target)
+        if content and content.startswith(b"#!"):
+            reference["mode"] = SCRIPT_MODE
         use.service[kind] = [*use.service.get(kind, ()), reference]
-        return reference
 
     def _define(self, kind: str, key: str, definition: Section) -> Section:
         """Add a top-level object unless its key exists. Returns the object that has the key."""
@@ -211,7 +277,7 @@ class _Replacer:
                 return f"would share a volume with {other.place.quote(other.path)}; rename one"
         if use.key not in self._declared and (sign := self._sign_of_file(use)):
             return f"is missing or empty, and {sign}. Add the file, and commit it. For an empty volume, {_declare(use)}"
-        if _has_several_tasks(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
+        if has_several_tasks(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
             return (
                 "would be another volume on each node, without a backup, because the service is global or has several "
                 f"replicas. Run one replica. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
@@ -227,12 +293,6 @@ class _Replacer:
         if use.mount.section("bind").get("create_host_path") is False:
             return "has `create_host_path: false`"
         return ""
-
-
-def _has_several_tasks(service: Section) -> bool:
-    deploy = service.section("deploy")
-    counts = (deploy.get("replicas", 1), service.get("scale", 1), service.section(EXTENSION).get("replicas_per_run", 1))
-    return deploy.get("mode") in ("global", "global-job") or any(count > 1 for count in counts)
 
 
 def _keeps_local_data(volume: Section) -> bool:
@@ -259,7 +319,7 @@ def _content_fault(use: _Use, content: bytes) -> str:
     return ""
 
 
-def _full_folder_fault(use: _Use, found: Sequence[str]) -> str:
+def _full_folder_fault(use: _Use, found: Sequence[str], cause: str) -> str:
     """The error for a folder with files. `found` are its first files, by their paths inside it."""
     listed = {re.sub(r"[^a-zA-Z0-9._-]", "-", name).strip("._-") or "file": name for name in found[:LISTED_MAX]}
     written = use.mount[RELATIVE]
@@ -267,7 +327,7 @@ def _full_folder_fault(use: _Use, found: Sequence[str]) -> str:
     definitions = (f"{key}: {{file: {_scalar(written, name)}}}" for key, name in listed.items())
     more = ", and likewise for its further files" if len(found) > len(listed) else ""
     return (
-        "is a folder with files, which the hosts do not have. "
+        f"{cause}, which the hosts do not have. "
         f"(1) For settings, replace the mount by `configs: [{', '.join(references)}]`, and add "
         f"`configs: {{{', '.join(definitions)}}}` at the top level{more}. "
         f"(2) For data, {_declare(use)}. That is the volume which the path has had so far, if any. It does not get "

@@ -111,4 +111,7 @@ def _long(node: Node, place: Place, context: Context) -> list[Section]:
         context.report.warn(place, "has no target, so it reaches no port of the container")
     published = port.pop("published", [0])
     context.report.count(VALUES, 2 * len(published), place)
-    return [Section(place, published=number, **port) for number in published]
+    ports = [Section(place, published=number, **port) for number in published]
+    for entry in ports:
+        entry.places = port.places  # they tell a written `mode` from that of the short form
+    return ports

@@ -17,11 +17,13 @@ from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
+from skep.specs.compose.left_out_ports import leave_out_ports
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.paths import replace_paths
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.swarm_defaults import add_swarm_defaults
 from skep.specs.short_forms import name_fault
 
 ID_LENGTH = 25
@@ -135,6 +137,8 @@ def read_stack(
     project = Loader(host, sources, report, profiles).load(files, env_files, name)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
+    if report.has_compose_key:  # before a build hides the name of a database's image
+        leave_out_ports(namespace)
     built = builds.take_builds(namespace, host)
     if host.stack_folder:
         replace_paths(namespace, host.stack_folder, sources)
@@ -177,6 +181,7 @@ def _services(namespace: Namespace, sources: Files) -> tuple[StackService, ...]:
     schedules.take_over_labels(project, report)
     depends_on = dependencies(project, report)
     awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
+    add_swarm_defaults(namespace, awaited)
     services = tuple(
         stack_service(service, namespace, sources, entries, must_complete=service in awaited)
         for service, entries in depends_on.items()

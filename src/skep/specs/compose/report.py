@@ -107,6 +107,11 @@ class Report:
         """The way to select Compose's rules, for messages."""
         return COMPOSE_KEY if self.is_installed else "--compose"
 
+    @property
+    def compose_defaults(self) -> Defaults:
+        """The defaults for the rules of `x-skep.compose`. Without that key, they are the old ones, which add none."""
+        return self.defaults if self.has_compose_key else OLD_DEFAULTS
+
     def error(self, place: Place, message: str) -> None:
         """Record an error. Reading continues, to find the others."""
         if len(self._errors) >= FAULTS_MAX:
@@ -186,12 +191,15 @@ class Report:
     def check(self) -> None:
         """Raise InvalidError if there are errors."""
         if self._errors:
-            raise InvalidError(_by_line(self._errors))
+            raise InvalidError(self._listed(self._errors))
 
     def warnings(self) -> tuple[Fault, ...]:
-        """The warnings, ordered by file and line. In a file that was written for Compose, equal ones are joined."""
-        warnings = _by_line(self._warnings)
-        return _joined(warnings) if self.has_compose_key else warnings
+        """The warnings, as users see them."""
+        return self._listed(self._warnings)
+
+    def _listed(self, faults: Iterable[Fault]) -> tuple[Fault, ...]:
+        """The faults, ordered by file and line. In a file that was written for Compose, equal ones are joined."""
+        return _joined(_by_line(faults)) if self.has_compose_key else _by_line(faults)
 
 
 def _joined(faults: Iterable[Fault]) -> tuple[Fault, ...]:

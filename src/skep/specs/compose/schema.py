@@ -226,9 +226,18 @@ def _pull_policy(node: Node, place: Place, context: Context) -> None:
     context.report.warn(place, f"ignored: use {flag} to control when a tag is looked up")
 
 
+def _build_policy(node: Node, place: Place, context: Context) -> str | None:
+    """The `pull_policy`, if it decides whether a service with an image is built."""
+    decides = context.report.compose_defaults.builds_named_images
+    if not (decides and node.value == "build"):
+        _pull_policy(node, place, context)
+    return node.value if decides and isinstance(node.value, str) else None
+
+
 _IGNORED_KEYS |= {
     "expose": needless("services on the same network can reach all of each other's ports"),
-    **dict.fromkeys(("pull_policy", "pull_refresh_after"), _pull_policy),
+    "pull_policy": _build_policy,
+    "pull_refresh_after": _pull_policy,
 }
 _REFUSED_KEYS = {  # Ignoring these would put data in the wrong place.
     "volume_driver": refused("set driver on a volume in the top-level volumes"),

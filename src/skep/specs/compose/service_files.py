@@ -92,6 +92,6 @@ class ServiceFiles:
             if is_raw or not self.report.as_compose:
                 check_literal_names(text, entries, file, self.report)
             for name, value, line in entries:
-                if name not in written:
+                if name not in written or not written.at(name).path:  # without a path, it is from an earlier file
                     result.put(name, value, line)
         return result

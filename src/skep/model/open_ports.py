@@ -1,0 +1,50 @@
+"""The ports that services publish on a Swarm, as plans and `skep doctor` list them."""
+
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import NamedTuple
+
+from skep.model.json import JsonObject, list_at, number_at, value_at
+
+PROXY_PORTS = (80, 443)
+"""The TCP ports on which a site's proxy answers."""
+
+
+class OpenPort(NamedTuple):
+    """A published port of a service. `number` is 0 if the Swarm chooses it."""
+
+    service: str
+    protocol: str
+    number: int
+
+
+def open_ports(body: JsonObject) -> Iterator[OpenPort]:
+    """The ports that a service spec publishes."""
+    for port in list_at(body, "EndpointSpec", "Ports"):
+        protocol = str(value_at(port, "Protocol") or "tcp").lower()
+        yield OpenPort(str(body.get("Name")), protocol, number_at(port, "PublishedPort"))
+
+
+def ports_text(ports: Iterable[OpenPort]) -> str:
+    """All ports by service, such as `25, 9000-9010/udp of mail; 222 of git`."""
+    by_service = groupby(sorted(set(ports)), key=lambda port: port.service)
+    return "; ".join(f"{', '.join(map(_range_text, _ranges(own)))} of {service}" for service, own in by_service)
+
+
+def _ranges(ports: Iterable[OpenPort]) -> list[list[OpenPort]]:
+    """Split sorted ports into runs of consecutive numbers."""
+    ranges: list[list[OpenPort]] = []
+    for port in ports:
+        if ranges and port.number > 1 and ranges[-1][-1] == port._replace(number=port.number - 1):
+            ranges[-1].append(port)
+        else:
+            ranges.append([port])
+    return ranges
+
+
+def _range_text(ports: list[OpenPort]) -> str:
+    first = ports[0]
+    if not first.number:
+        return f"a random {first.protocol.upper()} port"
+    numbers = f"{first.number}-{ports[-1].number}" if len(ports) > 1 else str(first.number)
+    return numbers if first.protocol == "tcp" else f"{numbers}/{first.protocol}"

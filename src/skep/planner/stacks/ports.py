@@ -1,0 +1,51 @@
+"""Says which ports a stack opens on a Swarm, and what to do about ports that the site's proxy has."""
+
+from collections.abc import Iterable
+
+from skep.model.database_images import is_data_store
+from skep.model.domains import PROXY_NETWORK
+from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
+from skep.model.remarks import Remark
+from skep.model.spec import StackSpec
+from skep.model.stack import StackOrigin, StackService
+from skep.planner.render.service_spec import image_of
+from skep.planner.stacks.objects import declared
+
+OPEN = "open to everybody who can reach the hosts"
+OPEN_DATABASE = "a database is open to everybody, even behind ufw"
+CLOSING_ADVICE = "the entry from `ports`, since other services need no published port"
+
+
+def port_remarks(stack: StackSpec) -> list[Remark]:
+    """A note with all published ports of a stack, and a warning with those of its databases."""
+    services = stack.contents.services
+    remarks = []
+    if ports := [port for service in services for port in open_ports(service.body)]:
+        remarks.append(Remark(f"ports {OPEN}: {ports_text(ports)}"))
+    if ports := [port for service in filter(_is_database, services) for port in open_ports(service.body)]:
+        remarks.append(Remark.warning(f"{OPEN_DATABASE}: {ports_text(ports)}. Remove {CLOSING_ADVICE}"))
+    return remarks
+
+
+def _is_database(service: StackService) -> bool:
+    return service.options.is_dumped or is_data_store(image_of(service.body))
+
+
+def proxy_ports(stacks: Iterable[StackSpec]) -> set[tuple[str, str]]:
+    """The web ports of the stack that defines the proxy's network, such as `80/tcp`, each after its service's name."""
+    proxies = (stack for stack in stacks if ("network", PROXY_NETWORK) in declared(stack.contents))
+    names = (str(service.body["Name"]) for stack in proxies for service in stack.contents.services)
+    return {(name, f"{number}/tcp") for name in names for number in PROXY_PORTS}
+
+
+def proxy_clash_text(origin: StackOrigin, stack: StackSpec, proxy: str) -> str:
+    """The error for a service that publishes a web port of the site's proxy."""
+    taken = f"ports 80 and 443 belong to the site's proxy, {proxy}"
+    if origin.options.domains:
+        return f"{taken}. Remove them from `ports`: the domain does not need them"
+    is_left_out = origin.options.compose and stack.contents.defaults.closes_needless_ports
+    return (
+        f"{taken}. If {origin.service} is the project's own proxy, add `profiles: [off]` to it, and give the "
+        f"application `x-skep: {{domain: NAME, port: PORT}}`. Otherwise give that to {origin.service}"
+        + ("" if is_left_out else ", in place of these ports")
+    )

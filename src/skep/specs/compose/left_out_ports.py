@@ -1,0 +1,82 @@
+"""Leaves out the ports of a Compose file that were not meant for the internet.
+
+A Swarm opens a port on every address of every host, and a firewall such as ufw does not close it.
+"""
+
+from ipaddress import ip_address
+
+from skep.model.database_images import is_data_store
+from skep.model.domains import PROXY_NETWORK
+from skep.model.open_ports import PROXY_PORTS, OpenPort, ports_text
+from skep.specs.compose.bodies import Namespace, is_external
+from skep.specs.compose.report import Report
+from skep.specs.compose.shapes import EXTENSION, Section
+
+_OTHER_ADDRESS = (
+    "a Swarm cannot keep a port to one address, and would open it on every address of every node. "
+    "Remove the entry, or remove the address if everybody may reach the port"
+)
+
+
+def leave_out_ports(namespace: Namespace) -> None:
+    """Remove those ports from the project in place, and list them in one warning."""
+    report = namespace.report
+    closes_needless = report.compose_defaults.closes_needless_ports and not _defines_proxy(namespace)
+    left_out: dict[OpenPort, Section] = {}
+    for name, service in namespace.project.section("services").items():
+        kept = []
+        for port in service.get("ports", ()):
+            if _is_on_loopback(port) or (closes_needless and _is_needless(port, service)):
+                left_out[OpenPort(name, _protocol(port), port["published"] or port.get("target", 0))] = port
+            elif port.get("host_ip"):
+                report.error(port.place, _OTHER_ADDRESS)
+            else:
+                kept.append(port)
+        if "ports" in service:
+            service["ports"] = kept
+    if left_out:
+        _warn(left_out, report)
+
+
+def _defines_proxy(namespace: Namespace) -> bool:
+    networks = namespace.project.section("networks").items()
+    return any(namespace.name(key, network) == PROXY_NETWORK and not is_external(network) for key, network in networks)
+
+
+def _protocol(port: Section) -> str:
+    return str(port.get("protocol") or "tcp").lower()
+
+
+def _is_on_loopback(port: Section) -> bool:
+    return bool(port.get("host_ip")) and ip_address(port["host_ip"]).is_loopback
+
+
+def _is_needless(port: Section, service: Section) -> bool:
+    """Whether the port belongs to a database, or the service's domain replaces it. A written `mode` keeps any port."""
+    own = service.section(EXTENSION)
+    if "mode" in port.places:
+        return False
+    if _protocol(port) != "tcp":
+        return "domain" in own and _is_http3(port, service)
+    if "database" in own or is_data_store(service.get("image", "")):
+        return True
+    return "domain" in own and (port.get("target") == own.get("port") or port["published"] in PROXY_PORTS)
+
+
+def _is_http3(port: Section, service: Section) -> bool:
+    """Whether a web port for UDP repeats one for TCP. Alone, it may be that of a VPN."""
+    over_tcp = (other["published"] for other in service["ports"] if _protocol(other) == "tcp")
+    return port["published"] in PROXY_PORTS and port["published"] in over_tcp
+
+
+def _warn(left_out: dict[OpenPort, Section], report: Report) -> None:
+    """List the ports. The example of a kept one avoids the proxy's ports, which would be refused."""
+    first, entry = next(iter(left_out.items()))
+    published = "PORT" if first.number in PROXY_PORTS else first.number
+    protocol = "" if first.protocol == "tcp" else f", protocol: {first.protocol}"
+    example = f"{{target: {entry.get('target', 'PORT')}, published: {published}{protocol}, mode: ingress}}"
+    report.warn(
+        entry.place,
+        f"ports left out, because a Swarm would open them to everybody: {ports_text(left_out)}. "
+        f"Other services and an x-skep.domain do not need them. To keep one, write it like `{example}`",
+    )
