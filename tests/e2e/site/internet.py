@@ -132,7 +132,9 @@ class Internet:
 def internet(network: SshHosts) -> Iterator[Internet]:
     """The registry has Traefik, PostgreSQL and restic."""
     engine, bucket = network.engine, network.folder / "s3" / "backups"
-    bucket.mkdir(parents=True)
+    # rclone removes a folder with its last object. An upload that meets this removal can no longer be deleted, although
+    # rclone confirms its deletion. Such a lock would block restic for 30 minutes, so this folder is never empty.
+    (bucket / "locks" / "placeholder").mkdir(parents=True)
     with ExitStack() as stack:
         s3 = ("s3", f"--auth-key={S3_USER},{S3_KEY}", str(bucket.parent))
         stack.enter_context(restic.rclone_serve(engine, S3_PORT, *s3, rclone=conda.program("rclone")))
