@@ -92,10 +92,21 @@ class Site:
         """The shop's certificate on each host. Raises an error unless each proxy has a valid one."""
         return [self.internet.certificate(DOMAIN, host.address) for host in self.hosts]
 
+    @contextmanager
+    def explaining_failure(self) -> Iterator[None]:
+        """Add the site's last events to a failed assertion."""
+        try:
+            yield
+        except AssertionError as error:
+            events = self.laptop.call("skep", "events").stdout.splitlines()
+            error.add_note("\n".join(["The last events:", *events[-40:]]))
+            raise
+
     def check_logs(self) -> None:
         """No server has met a bug, and no secret has got out."""
         logs = self.laptop.server_logs()
-        assert ("serving" in logs, "Traceback" in logs) == (True, False)
+        assert "serving" in logs
+        assert "Traceback" not in logs
         assert SECRET_PREFIX not in logs + self.laptop.screen + json.dumps(self.internet.alerts.accepted())
 
 

@@ -48,11 +48,11 @@ def shop(site: Site) -> Application:
 
 @pytest.mark.ci
 @pytest.mark.timeout(1800)
-def test_a_site_is_released_patched_and_restored(site: Site, shop: Application) -> None:
+def test_a_site_is_released_backed_up_and_restored(site: Site, shop: Application) -> None:
     """The invoices begin in the stack's set, and get a policy of their own with the first release."""
     with phase("site: first deploy"):
         shop.release("1")
-    with visiting(site, ALL_ROUTES) as customers:
+    with site.explaining_failure(), visiting(site, ALL_ROUTES) as customers:
         customers.await_served("1")
         with phase("site: release"), customers.expecting(down=set()):
             release(site, shop, customers)
@@ -63,8 +63,6 @@ def test_a_site_is_released_patched_and_restored(site: Site, shop: Application) 
         with phase("site: back up"), customers.expecting(down=set()):
             backed_up = back_up(site, customers)
             shop.await_drill()
-        with phase("site: patch"), customers.expecting(down=WITH_DATA):
-            patch(site, shop, customers)
         assert customers.acknowledged() <= customers.stored()
         # A rollback leaves the data as it is, and says so until the backup by hand has accepted that.
         assert {problem["reason"] for problem in site.internet.told("problems")} <= {"DataNotRolledBack"}
@@ -77,7 +75,21 @@ def test_a_site_is_released_patched_and_restored(site: Site, shop: Application) 
             restore(site, customers)
         assert customers.acknowledged() - since_backup <= customers.stored()
     deploys = [event["reason"] for event in site.internet.told("events") if event["key"] == "stack/shop"]
-    assert deploys == ["Deployed"] * 6
+    assert deploys == ["Deployed"] * 4
+    site.check_logs()
+
+
+@pytest.mark.timeout(1800)
+def test_a_site_is_patched_and_rebooted(site: Site, shop: Application) -> None:
+    schedule_invoices(shop, NIGHTLY)
+    shop.release("1")
+    with site.explaining_failure(), visiting(site, ALL_ROUTES) as customers:
+        customers.await_served("1")
+        run_jobs(site, customers)
+        with phase("site: patch"), customers.expecting(down=WITH_DATA):
+            patch(site, shop, customers)
+        assert customers.acknowledged() <= customers.stored()
+    assert site.internet.told("problems") == []
     site.check_logs()
 
 
@@ -85,7 +97,7 @@ def test_a_site_is_released_patched_and_restored(site: Site, shop: Application) 
 def test_the_lost_host_of_a_restored_site_is_rebuilt(site: Site, shop: Application) -> None:
     schedule_invoices(shop, NIGHTLY)
     shop.release("1")
-    with visiting(site, ALL_ROUTES) as customers:
+    with site.explaining_failure(), visiting(site, ALL_ROUTES) as customers:
         customers.await_served("1")
         backed_up = back_up(site, customers)
         shop.await_drill()
