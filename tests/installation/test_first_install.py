@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.install.stacks import plan_stacks
+from skep.cli.install.stacks.plan import plan_stacks
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import first_install_faults, read_stacks

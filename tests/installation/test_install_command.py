@@ -17,6 +17,7 @@ from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
+from skep.cli.install.stacks.options import NO_OPTIONS, StackOptions
 from skep.cli.install.terminal import Terminal
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
@@ -172,7 +173,12 @@ def test_other_names_in_the_store_are_refused(machines: Machines, server: Server
 def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines: Machines) -> None:
     server = Server(node=("edge", ""))
     leader = ApiLeader(
-        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(): server}
+        machines,
+        FolderSettings("prod", {}, {}, {}, {}),
+        [],
+        "build",
+        StackOptions(adopt=True),
+        _clients={frozenset(): server},
     )
     leader.preview([], [], [A], is_final=False)
     with pytest.raises(RefusedError, match="skep init --name edge"):
@@ -189,7 +195,12 @@ def test_an_adoption_waits_for_its_names_or_ends(
     get, silent = server.get, {"nodes": [], "errors": ["no manager responds"]}
     monkeypatch.setattr(server, "get", lambda path: silent if path == "/v1/nodes" and next(left, 0) else get(path))
     leader = ApiLeader(
-        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(servers): server}
+        machines,
+        FolderSettings("prod", {}, {}, {}, {}),
+        [],
+        "build",
+        StackOptions(adopt=True),
+        _clients={frozenset(servers): server},
     )
     with pytest.raises((RefusedError, CommandError), match=told):
         leader.preview(servers, [], [A], is_final=False)
@@ -235,7 +246,7 @@ def test_a_stack_waits_until_its_repository_has_opened(
     monkeypatch.setattr(server, "post", post)
     monkeypatch.setattr(
         "skep.cli.install.leader.deliver_stacks",
-        lambda *_, skipped, **__: seen.append(" ".join(sorted(files.keys() - skipped))),
+        lambda _, __, options, **___: seen.append(" ".join(sorted(files.keys() - options.skipped))),
     )
     repositories = {
         "offsite": Repository("offsite", "/a", secrets={"A": "word", "B": "key"}),
@@ -244,7 +255,7 @@ def test_a_stack_waits_until_its_repository_has_opened(
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
     settings = replace(settings, repository_secrets={"word": b"a", "key": b"b"})
     with pytest.raises(CommandError, match=told) if told else nullcontext():
-        ApiLeader(machines, settings, stacks, "build", False, _clients={frozenset(): server}).deliver(
+        ApiLeader(machines, settings, stacks, "build", NO_OPTIONS, _clients={frozenset(): server}).deliver(
             [], [], {}, lambda: None
         )
     assert seen == deploys
@@ -267,7 +278,7 @@ def test_the_store_gets_the_revoked_names_that_only_the_folder_has(
     monkeypatch.setattr(server, "post", post)
     monkeypatch.setattr("skep.cli.install.leader.deliver_stacks", lambda *_, **__: deploys.append("all"))
     settings = FolderSettings("prod", {}, {}, {}, {"revoked.txt": b"ann\nbob\neve\n" + b"#" * 65})
-    leader = ApiLeader(machines, settings, [], "build", False, _clients={frozenset(): server})
+    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, _clients={frozenset(): server})
     with pytest.raises(CommandError, match="would accept them again") if is_refused else nullcontext():
         leader.deliver([], [], {}, lambda: None)
     assert (stored, deploys) == ([] if is_refused else ["bob", "eve"], ["all"])
@@ -277,7 +288,7 @@ def test_a_rebuild_pauses_before_the_first_group_and_no_running_site(machines: M
     server, settings = Server(), FolderSettings("prod", {}, {}, {}, {})
     server.responses = {"/v1/installation/pause": {"isPaused": True}}
     rebuilder = Rebuilder(settings, [], Terminal(is_confirmed=True))
-    leader = ApiLeader(machines, settings, [], "build", False, _clients={frozenset(): server}, rebuilder=rebuilder)
+    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, _clients={frozenset(): server}, rebuilder=rebuilder)
     leader.deliver([], [], {}, lambda: None)
     assert not rebuilder.is_paused
     leader.expect_rebuild([])

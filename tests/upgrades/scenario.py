@@ -10,7 +10,8 @@ from pathlib import Path
 
 from skep.cli.client import Client
 from skep.cli.install.builds import builds_of, copy_builds
-from skep.cli.install.stacks import deliver_stacks
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
 from tests.e2e.machine import docker
 from tests.e2e.shop import create_secret
 from tests.e2e.skep import Skep
@@ -86,7 +87,7 @@ def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     for build in builds_of(stacks):
         own.docker("tag", IMAGE, build.image)
     copy_builds(Client(user.skep.socket), "own", builds_of(stacks))
-    deliver_stacks(Client(user.skep.socket), stacks, timeout_s=WITHIN_S)
+    deliver_stacks(Client(user.skep.socket), stacks, StackOptions(timeout_s=WITHIN_S))
     for name in laptop.DELIVERED:
         for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
             user.skep.run("stack", *command, name, *WAIT)

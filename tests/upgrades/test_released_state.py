@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.install.stacks import plan_stacks
+from skep.cli.install.stacks.plan import plan_stacks
 from tests.conditions import until
 from tests.e2e.machine import ask
 from tests.upgrades import laptop

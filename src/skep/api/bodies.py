@@ -12,6 +12,8 @@ from pydantic import BeforeValidator, Field
 from skep.api.cluster_names import ClusterName
 from skep.api.schemas import Body
 from skep.model.errors import Fault, InvalidError
+from skep.model.risks import FolderVolumes, Road, Sender
+from skep.model.volumes import VolumeUse
 from skep.specs.validation import COUNT_MAX
 
 FILES_MAX = 1_000
@@ -58,6 +60,48 @@ class GenerationBody(Body):
     generation: Annotated[int, Field(ge=0), BeforeValidator(_integral_to_int)]
 
 
+_LISTED_MAX = 2000
+"""The most stacks, services or mounts that a sender may list."""
+
+_Names = Annotated[list[str], Field(max_length=_LISTED_MAX, fail_fast=True)]
+
+
+class VolumeUseBody(Body):
+    """A mount that keeps data. mount: like `db:/var/lib/mysql`. path: the `./path` that the volume stands for."""
+
+    volume: str
+    stack: str
+    mount: str
+    path: str = ""
+
+
+class FolderBody(Body):
+    """The stacks of an installation's folder, which show whether one was renamed. stacks: those that were read. They
+    keep data in the uses, and mounted has all of their volumes. unread: further stacks, which stay as they are."""
+
+    stacks: _Names = Field(default_factory=list)
+    uses: list[VolumeUseBody] = Field(default_factory=list, max_length=_LISTED_MAX, fail_fast=True)
+    mounted: _Names = Field(default_factory=list)
+    unread: _Names = Field(default_factory=list)
+
+    def parsed(self) -> FolderVolumes:
+        uses = tuple(VolumeUse(use.volume, use.stack, use.mount, use.path) for use in self.uses)
+        return FolderVolumes(tuple(self.stacks), uses, tuple(self.mounted), tuple(self.unread))
+
+
+class SenderBody(Body):
+    """The facts by which the risks of stacks are judged. road: a likely loss of data blocks an install, and is a
+    warning otherwise. Without a sender, a stack with a mark counts as installed. outdatedBuilds: the services whose
+    source has changed since their build."""
+
+    road: Literal["install", "by-hand", "recovery"]
+    folder: FolderBody | None = None
+    outdated_builds: _Names = Field(default_factory=list)
+
+    def parsed(self) -> Sender:
+        return Sender(Road(self.road), self.folder.parsed() if self.folder else None, tuple(self.outdated_builds))
+
+
 class ApplyBody(Body):
     """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
@@ -76,6 +120,7 @@ class ApplyBody(Body):
     if_generations: list[GenerationBody] = Field(default_factory=list, max_length=FILES_MAX, fail_fast=True)
     marks: dict[str, Mark] = Field(default_factory=dict)
     no_backup: bool = False
+    sender: SenderBody | None = None
 
 
 class PlanBody(Body):
@@ -90,6 +135,7 @@ class PlanBody(Body):
     kind: KindName | None = None
     cached_images: bool = False
     no_backup: bool = False
+    sender: SenderBody | None = None
     new_repositories: list[Annotated[str, Field(max_length=FILE_NAME_MAX)]] = Field([], max_length=FILES_MAX)
 
 

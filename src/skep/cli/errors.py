@@ -42,6 +42,12 @@ class ServerRefusalError(CommandError):
         super().__init__(_text(body))
 
 
+def is_refused_for(error: CommandError, field: str) -> bool:
+    """Whether the error, or its cause, is the server's refusal of a field whose path ends like this."""
+    refusals = (found for found in (error, error.__cause__) if isinstance(found, ServerRefusalError) and found.faults)
+    return any(fault["path"].endswith(field) for refusal in refusals for fault in refusal.body["faults"])
+
+
 def _text(body: Mapping[str, Any]) -> str:
     faults = body.get("faults") or ()
     text = str(body.get("error", "the server gave no reason"))

@@ -176,10 +176,12 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room than other specs."""
     if not any(file["text"].startswith(STACK_START) for file in body["files"]):
         return client.post(path, body, FILES_TIMEOUT_S)
-    from skep.cli.stack_reader import warn_about_plans, with_lines  # noqa: PLC0415 - the stack reader
+    from skep.cli.sender import post_by_hand  # noqa: PLC0415 - the stack reader's types
+    from skep.cli.stack_reader import root_of, warn_about_plans, with_lines  # noqa: PLC0415 - the stack reader
 
+    root = None if path == "/v1/check" else root_of(body["files"])
     try:
-        results = client.post(f"{path}?large=true", body, FILES_TIMEOUT_S)
+        results = post_by_hand(lambda sent: client.post(f"{path}?large=true", sent, FILES_TIMEOUT_S), body, root)
     except ServerRefusalError as refusal:
         if not refusal.faults:
             raise

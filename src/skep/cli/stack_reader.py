@@ -146,6 +146,7 @@ class StackRequestFile(dict[str, str]):
         spec = StackSpec(
             stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
         )
+        self.home = _stack_folder(f"{paths[0]}/{DEFAULT_NAMES[0]}")
         super().__init__(name=name, text=request_text(spec))
 
 
@@ -161,6 +162,12 @@ def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -
                 for service in plan["services"]
             )
             _print_remaining(file.stack, file.stack.warnings_for(changes, plain_engine=plan["plainEngine"]))
+
+
+def root_of(files: Sequence[dict[str, str]]) -> Path | None:
+    """The folder of the installation that has the first of these stacks, if any."""
+    homes = (file.home for file in files if isinstance(file, StackRequestFile) and file.home)
+    return next((Path(home.directory).parent.parent for home in homes), None)
 
 
 def with_lines(refusal: ServerRefusalError, files: Sequence[dict[str, str]]) -> ServerRefusalError:

@@ -41,13 +41,14 @@ _MAJOR: dict[Server, re.Pattern[str]] = {
 }
 
 
-def _tag_of(image: str) -> str:
+def tag_of(image: str) -> str:
+    """The tag of an image, which is `latest` if it names none."""
     return normal(image.partition("@")[0]).rpartition(":")[2]
 
 
 def server_in(image: str) -> Server:
     """The database server that an image is known to have."""
-    if _PG_TAG.search(_tag_of(image)):
+    if _PG_TAG.search(tag_of(image)):
         return "postgres"
     return _SERVERS.get(repository(image).rpartition("/")[2], "")
 
@@ -59,7 +60,7 @@ def is_data_store(image: str) -> bool:
 
 def has_own_layout(image: str) -> bool:
     """Whether an image is known to keep its data elsewhere than the official image of its server."""
-    return bool(_OWN_LAYOUT.search(f"{repository(image)}:{_tag_of(image)}"))
+    return bool(_OWN_LAYOUT.search(f"{repository(image)}:{tag_of(image)}"))
 
 
 def has_official_layout(image: str) -> bool:
@@ -69,7 +70,7 @@ def has_official_layout(image: str) -> bool:
 
 def major_of(image: str) -> str:
     """The major version of an image's server, such as `17` or `11.8`. Empty if its tag does not tell, as `latest`."""
-    tag = _tag_of(image)
+    tag = tag_of(image)
     pattern = _MAJOR.get(server_in(image))
     found = _PG_TAG.search(tag) or (pattern.match(tag) if pattern else None)
     return found[1] if found else ""

@@ -26,6 +26,7 @@ class DeliveryView:
     `mark` is the sender's keyed hash of the content. `confirmed`: the sender has seen that deploy succeed.
 
     `replaced` describes the stack's newest generation if that has other contents. Otherwise it is empty.
+    `rolledBack`: that generation is a rollback.
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
     `hosts` are the host names that the stack's newest generation takes from the proxy.
     """
@@ -36,3 +37,4 @@ class DeliveryView:
     replaced: str
     restored: bool = False
     hosts: tuple[str, ...] = ()
+    rolled_back: bool = False

@@ -13,6 +13,8 @@ class Severity(StrEnum):
 
     NOTE = "note"
     WARNING = "warning"
+    BLOCKED = "blocked"
+    """The server refuses to carry the plan out."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,7 +135,7 @@ class SyncAction(StrEnum):
 class SourceStackPlan(Remarked):
     """The effect of a sync on a stack. `faults` explain `fail`.
 
-    `plan` is null unless the stack is deployed or removed, or its deploy is held for a user to read.
+    `plan` is null unless the stack is deployed or removed, or its deploy is blocked by a risk.
     """
 
     name: str
@@ -197,7 +197,7 @@ class SourceRecord:
     requests, served: count users' requests for a poll, and those that a poll has followed.
     retries: a user has asked to try the failed stacks again.
     outage: the error of the last poll. Polls have failed since `outage_s`.
-    swap: the backed-up volumes that the branch has dropped, and the empty ones that it adds. Their stacks are held.
+    swap: the volumes that the branch has dropped, and the empty ones in their place. Their stacks are blocked.
     """
 
     commit: CommitInfo | None = None

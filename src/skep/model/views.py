@@ -9,6 +9,7 @@ from typing import Literal
 
 from skep.model.nodes import DrainMove
 from skep.model.remarks import Remarked
+from skep.model.risks import Road, Sender
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -500,6 +501,13 @@ class ApplyOptions:
     """Stacks are deployed without the backup of `before_release`."""
     new_repositories: tuple[str, ...] = ()
     """A plan accepts policies for these repositories, which an install is about to add to the settings."""
+    sender: Sender | None = None
+
+    def road_of(self, stack: str) -> Road:
+        """The road by which the request brings this stack. Installs before 0.6 send only its mark."""
+        if self.sender:
+            return self.sender.road
+        return Road.INSTALL if stack in self.marks else Road.BY_HAND
 
 
 PLAIN = ApplyOptions()

@@ -33,7 +33,7 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 
 @dataclass(frozen=True, slots=True)
 class VolumeUse:
-    """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It and `node` may be unknown.
+    """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It may be unknown.
 
     path: the `./path` that the volume stands for, if any.
     """
@@ -41,13 +41,20 @@ class VolumeUse:
     volume: str
     stack: str
     mount: str = ""
-    node: str = ""
     path: str = ""
 
     @property
     def key(self) -> str:
         """The volume's key in the stack's file, as far as its full name shows it."""
         return self.volume.removeprefix(f"{self.stack}_")
+
+    @property
+    def service(self) -> str:
+        return self.mount.partition(":")[0]
+
+    @property
+    def target(self) -> str:
+        return self.mount.partition(":")[2]
 
 
 @dataclass(frozen=True, slots=True)

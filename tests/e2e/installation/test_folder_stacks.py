@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.plan import plan_stacks
 from skep.installation.secrets import KEY_FILE_VARIABLE
 from skep.installation.stack_files import read_stacks
 from tests.cli.shell import Shell
@@ -54,7 +56,7 @@ def test_secrets_arrive_and_rotate_and_a_rollback_stays(
     def install() -> str:
         stacks = read_stacks(secrets.folder, secrets)
         lines = plan_stacks(client, stacks).lines
-        deliver_stacks(client, stacks, timeout_s=WITHIN_S, told=lines)
+        deliver_stacks(client, stacks, StackOptions(timeout_s=WITHIN_S), told=lines)
         return "\n".join(lines)
 
     def values() -> list[str]:

@@ -14,7 +14,6 @@ from skep.planner.backups.database_files import (
     database_volumes,
     file_notes,
     set_mismatches,
-    upgrade_notes,
 )
 from skep.planner.backups.members import Member
 from skep.planner.backups.policy_checks import policy_notes
@@ -159,13 +158,6 @@ def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_d
     assert "no backup is taken before a new image, because that would stop st_db" in found
     assert " UTC" in found
     assert "disk space for a second copy" in found
-
-
-def test_a_plan_warns_of_another_major_version_of_postgresql() -> None:
-    before = specs(stack("postgres:17"))
-    [note] = map(str, upgrade_notes(before, specs(stack("postgres:18", "/var/lib/postgresql"))))
-    assert "PostgreSQL 18 cannot read the files of 17 in volume st_data" in note
-    assert not [*upgrade_notes(before, specs(stack("postgres:17.5")))]
 
 
 @pytest.mark.parametrize(("writer", "is_advised"), [("postgres:17", True), ("postgres:latest", False)])

@@ -6,7 +6,9 @@ from typing import Any
 import pytest
 
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
 
 __all__ = ["laptop"]
@@ -71,7 +73,7 @@ def digest(laptop: Laptop) -> str:
 
 def pull(laptop: Laptop, mode: Pull) -> list[str]:
     laptop.steps = []
-    deliver_stacks(laptop, laptop.read(), timeout_s=300, pull=mode)
+    deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=300, pull=mode))
     return laptop.steps
 
 
@@ -79,10 +81,10 @@ def pull(laptop: Laptop, mode: Pull) -> list[str]:
 def test_a_pull_rolls_out_a_moved_tag_and_is_no_change_by_hand(laptop: Laptop, mode: Pull) -> None:
     old = publish(laptop, "a")
     laptop.release(1)
-    assert plan_stacks(laptop, laptop.read(), pull=mode) == StacksPlan([], has_work=False)
+    assert plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)) == StacksPlan([], has_work=False)
     new = publish(laptop, "b")
     assert (laptop.install(), digest(laptop)) == ([], old)
-    plan = "\n".join(plan_stacks(laptop, laptop.read(), pull=mode).lines)
+    plan = "\n".join(plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)).lines)
     assert "deploy again, because of --pull" in plan
     assert "restarts 1 replica" in plan
     assert (pull(laptop, mode), digest(laptop)) == (DEPLOYED, new)

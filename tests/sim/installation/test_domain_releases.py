@@ -10,7 +10,10 @@ import pytest
 from skep.cli import url_wait
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
-from skep.cli.install import stacks
+from skep.cli.install.stacks import deploys
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.server import files_of
 from skep.cli.wait import Goal, wait_for
 from skep.model.spec import Key
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
@@ -62,7 +65,7 @@ def site(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
     async def start() -> asyncio.Task[None]:
         return asyncio.create_task(site.crash_containers())
 
-    monkeypatch.setattr(url_wait, "time", vars(stacks)["time"])
+    monkeypatch.setattr(url_wait, "time", vars(deploys)["time"])
     site = Site(laptop)
     crashes = laptop.run(start())
     yield site
@@ -131,7 +134,7 @@ def test_a_release_with_data_stays_and_names_the_commands(site: Site) -> None:
 
     site.write("deaf", others=changed)
     with pytest.raises(CommandError, match="was rolled back"):
-        stacks.deliver_stacks(site.laptop, site.laptop.read(), timeout_s=300, rollback_on_failure=True)
+        deliver_stacks(site.laptop, site.laptop.read(), StackOptions(timeout_s=300, rollback_on_failure=True))
     assert site.versions() == {"1"}
 
 
@@ -197,7 +200,7 @@ def test_a_release_of_the_proxy_must_keep_all_domains_answering(site: Site) -> N
 def test_a_deploy_by_hand_fails_and_stays(site: Site) -> None:
     site.release("1")
     site.write("deaf")
-    site.laptop.post("/v1/apply", {"files": stacks.files_of(site.laptop.read()[1:])})
+    site.laptop.post("/v1/apply", {"files": files_of(site.laptop.read()[1:])})
     with pytest.raises(CommandError, match=r"has not answered for 1m since the rollout: HTTP 502 \[DeployFailed\]"):
         wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
     assert (site.versions(), site.results()) == ({"deaf"}, ["succeeded", "failed"])
@@ -212,7 +215,7 @@ def test_a_failed_deploy_by_hand_ends_with_a_new_probe(site: Site, rolls_back: b
     site.write("crash8", deploy={"restart_policy": {"delay": "60s"}})
     [shop] = site.laptop.read()[1:]
     shop = replace(shop, spec=replace(shop.spec, rollback_on_failure=rolls_back))
-    site.laptop.post("/v1/apply", {"files": stacks.files_of([shop])})
+    site.laptop.post("/v1/apply", {"files": files_of([shop])})
     with pytest.raises(CommandError, match=verdict):
         wait_for(site.laptop, [Goal("stack/shop", 2)], 300)
 
@@ -289,6 +292,6 @@ def test_a_deploy_that_only_prunes_must_keep_the_domain_answering(site: Site) ->
     site.sim.url_probes.sites[site.url] = lambda: 200 if site.swarm.services.find("shop_api") else 500
     site.write("1")
     [shop] = site.laptop.read()[1:]
-    site.laptop.post("/v1/apply", {"files": stacks.files_of([replace(shop, spec=replace(shop.spec, prune=True))])})
+    site.laptop.post("/v1/apply", {"files": files_of([replace(shop, spec=replace(shop.spec, prune=True))])})
     site.sleep(200)
     assert site.results() == ["succeeded", "failed"]

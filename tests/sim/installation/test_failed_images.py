@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.errors import CommandError
-from skep.cli.install.failed_builds import FailedBuilds
-from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.plan import plan_stacks
 from skep.model.build_record import BuildRecord, encode_records, image_of
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
 from tests.sim.stack_files import request
@@ -34,7 +35,7 @@ def test_a_tag_that_has_failed_is_a_warning_until_it_succeeds(laptop: Laptop) ->
     assert f"  Warning: {warning} in generation 2" in laptop.plan()
     by_hand = request(replace(laptop.read()[0].spec, resolve_image="always"))
     [plan] = laptop.post("/v1/plan", {"files": [{"name": file.name, "text": file.text} for file in by_hand]})
-    assert plan["stack"]["notes"][0].startswith(f"warning: {warning}")
+    assert plan["stack"]["notes"][-1].startswith(f"warning: {warning}")
     laptop.project.swarm.services.bad_images.clear()
     assert (laptop.install(), laptop.release(1)) == (DEPLOYED, DEPLOYED)
     laptop.write("shop", web={"image": "web:2"})
@@ -74,15 +75,16 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
     assert "brings back build shop/web:bad" in laptop.plan()
     assert "will not be deployed" not in laptop.plan()
 
-    changed = FailedBuilds(is_outdated=lambda _: True)
-    assert "will not be deployed" in str(plan_stacks(laptop, laptop.read(), builds=changed).lines)
+    changed = StackOptions(is_outdated=lambda _: True)
+    assert "will not be deployed" in str(plan_stacks(laptop, laptop.read(), changed).lines)
     laptop.steps = []
-    with pytest.raises(CommandError, match=r"generation 2.*`skep install --build`.*anyway: `skep stack deploy"):
-        deliver_stacks(laptop, laptop.read(), timeout_s=300, builds=changed)
-    assert (laptop.steps, laptop.image()) == (["deploy wiki", "ready wiki"], "web:good")
+    with pytest.raises(CommandError, match=r"generation 2.*`skep install --build`.*run `skep stack deploy"):
+        deliver_stacks(laptop, laptop.read(), changed)
+    assert laptop.steps == ["deploy shop", "deploy wiki", "ready wiki"]
+    assert laptop.image() == "web:good"
 
     again = replace(changed, builds_again=True)
-    assert "shop/web is built first" in str(plan_stacks(laptop, laptop.read(), builds=again).lines)
+    assert "shop/web is built first" in str(plan_stacks(laptop, laptop.read(), again).lines)
     record_build(laptop, "mended")
-    deliver_stacks(laptop, laptop.read(), timeout_s=300, builds=again)
+    deliver_stacks(laptop, laptop.read(), again)
     assert laptop.image() == "web:mended"

@@ -16,8 +16,10 @@ from skep.api.app import create_api
 from skep.cli import last_output, polling, wait
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError
-from skep.cli.install import stacks
-from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
+from skep.cli.install.stacks import deploys
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from skep.model.spec import Key
@@ -91,11 +93,11 @@ class Laptop(Client):
         return read_stacks(self.folder, self.secrets)
 
     def plan(self, *, adopt: bool = False) -> str:
-        return "\n".join(plan_stacks(self, self.read(), adopt=adopt).lines)
+        return "\n".join(plan_stacks(self, self.read(), StackOptions(adopt=adopt)).lines)
 
     def install(self, *, adopt: bool = False) -> list[str]:
         self.steps = []
-        deliver_stacks(self, self.read(), timeout_s=300, adopt=adopt)
+        deliver_stacks(self, self.read(), StackOptions(timeout_s=300, adopt=adopt))
         return self.steps
 
     def release(self, tag: int) -> list[str]:
@@ -130,7 +132,7 @@ def laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Laptop]:
 
     with asyncio.Runner(loop_factory=InlineThreads) as runner:
         time = SimpleNamespace(monotonic=runner.get_loop().time, sleep=lambda _: runner.run(asyncio.sleep(3)))
-        for module in (polling, wait, stacks):
+        for module in (polling, wait, deploys):
             monkeypatch.setattr(module, "time", time)
         monkeypatch.setattr(last_output, "LAST_LINES_TIMEOUT_S", 0)
         project = runner.run(start())
@@ -312,7 +314,7 @@ def test_a_plan_needs_no_server(laptop: Laptop) -> None:
 def test_a_deploy_repeats_no_note_of_its_plan(laptop: Laptop, capsys: pytest.CaptureFixture[str]) -> None:
     laptop.write("shop", web=WEB | {"volumes": ["./data:/data"]}, top={"x-skep": {"compose": True}})
     told = plan_stacks(None, laptop.read(), is_new=True).lines
-    deliver_stacks(laptop, laptop.read(), timeout_s=300, told=told)
+    deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=300), told=told)
     output = "\n".join(told) + capsys.readouterr().out
     assert [output.count(text) for text in ("./data becomes", "will be pinned", "1 service created")] == [1, 1, 1]
 
@@ -354,7 +356,7 @@ def test_a_skipped_stack_stays_due_and_is_not_called_missing(
     laptop.write("shop", web=WEB, api=WEB)
     laptop.write("blog")
     capsys.readouterr()
-    deliver_stacks(laptop, laptop.read(), timeout_s=300, skipped=["shop"])
+    deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=300, skipped=["shop"]))
     assert "shop" not in capsys.readouterr().out
     assert laptop.install() == ["deploy shop", "ready shop"]
 
@@ -377,7 +379,7 @@ def test_the_plan_looks_images_up_with_a_login_that_the_install_adds(laptop: Lap
     login = '[registries."docker.io"]\nusername = "ann"\npassword_file = "secrets/hub.age"\n'
     laptop.folder.settings_path.write_text(login)
     login_for = read_settings(laptop.folder, laptop.secrets).login_for
-    assert "warning" not in "".join(plan_stacks(laptop, laptop.read(), login_for=login_for).lines)
+    assert "warning" not in "".join(plan_stacks(laptop, laptop.read(), StackOptions(login_for=login_for)).lines)
     assert (login_for("ghcr.io/team/web:1"), login_for("team/web:1").encode() in laptop.responses) == ("", False)
 
 
@@ -393,8 +395,8 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     write("web:2")
     with pytest.raises(CommandError, match=r"the deploy is held.*needs secret.*--no-backup"):
         laptop.install()
-    assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), no_backup=True).lines)
-    deliver_stacks(laptop, laptop.read(), timeout_s=60, no_backup=True)
+    assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), StackOptions(no_backup=True)).lines)
+    deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=60, no_backup=True))
 
     async def open_slow_repository() -> None:
         restic = sim.world.restic
@@ -405,7 +407,7 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
 
     laptop.run(open_slow_repository())
     write("web:1")
-    deliver_stacks(laptop, laptop.read(), timeout_s=60)
+    deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=60))
     [backup] = laptop.project.core.sets.records.of("shop").transfers
     assert backup.ended_s - backup.created_s > 90, "the backup outlasts the timeout"
 
@@ -433,7 +435,7 @@ def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
     assert "would start empty" not in laptop.plan()
 
     shutil.rmtree(laptop.folder.stacks_path / "shop")
-    assert laptop.plan().startswith("Warning: the folder lacks stack shop. If it was renamed, store_data would start")
+    assert "Blocked: store_data would start empty" in laptop.plan()
     laptop.run(laptop.project.core.commands.delete(Key.parse("stack/shop"), Caller("bob")))
     laptop.run(laptop.project.settle())
     assert "Add `name: shop_data` to volume data of stack store" in laptop.plan()

@@ -17,9 +17,9 @@ import pytest
 
 from skep.cli import last_output, polling, wait
 from skep.cli.errors import CommandError
-from skep.cli.install import stacks
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
+from skep.cli.install.stacks import deploys
 from skep.cli.install.terminal import Terminal
 from skep.cli.values import restore_time
 from skep.controller.installation import rebuild_gate
@@ -129,7 +129,7 @@ def new_site(path: Path) -> Iterator[Admin]:
 
     with asyncio.Runner(loop_factory=InlineThreads) as runner, pytest.MonkeyPatch.context() as patch:
         admin = Admin(runner, runner.run(start()), path)
-        for module in (polling, wait, stacks):
+        for module in (polling, wait, deploys):
             patch.setattr(module, "time", SimpleNamespace(monotonic=runner.get_loop().time, sleep=admin.sleep))
         patch.setattr(last_output, "LAST_LINES_TIMEOUT_S", 0)
         yield admin

@@ -33,8 +33,8 @@ async def test_a_respelled_path_is_held_until_it_names_its_volume(site: Followed
     tasks = site.tasks()
 
     [warning] = (note for note in await notes(site, shop("./db:/data")) if note.startswith("warning"))
-    assert "An install or a push of this is held" in warning
-    with pytest.raises(InvalidError, match="the deploy is held"):
+    assert "would no longer have the data of volume shop_path.data" in warning
+    with pytest.raises(InvalidError, match="the deploy is blocked"):
         await site.install(shop("./db:/data"))
     assert await site.push(shop("./db:/data")) == "failed"
     assert "`path.db: {name: shop_path.data}`" in await site.detail()
@@ -91,7 +91,7 @@ async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site
     await site.sleep(40)
     tasks = site.tasks()
     adopt = ApplyOptions(adopt=True, marks={"shop": "1"})
-    with pytest.raises(InvalidError, match=r"held.*mount /srv/shop/data there.*--wait --adopt`"):
+    with pytest.raises(InvalidError, match=r"blocked.*mount /srv/shop/data there.*--wait --adopt`"):
         await site.core.commands.apply(request(shop("./data:/data")), BOB, adopt)
     await site.core.commands.apply(request(bound), BOB, adopt)
     await site.sleep(40)
@@ -103,4 +103,4 @@ async def test_a_rollback_names_the_volume_that_it_leaves(site: Followed) -> Non
     await site.install(shop("./old:/data"))
     await site.by_hand(shop("./new:/data"))
     done = await site.core.commands.rollback(shop().key, None, BOB)
-    assert done.stack and "no longer have the data of volume shop_path.new" in done.stack.notes[0]
+    assert done.stack and "no longer have the data of volume shop_path.new" in done.stack.notes[-1]

@@ -128,7 +128,6 @@ async def test_a_plan_of_a_branch_changes_nothing(site: Followed) -> None:
     assert (rows["shop"].plan.stack.totals.restarts, old.plan.stack.totals.removed) == (1, 1)
     assert rows["odd"].faults == ("stacks/odd/compose.yaml: bad YAML",)
     assert rows["late"].notes == ("a sync waits up to 30m for the images",)
-    assert "A renamed stack starts with empty volumes" in plan.notes[0]
     await site.sleep(30)
     assert ((await site.source.view()).stacks, await site.generation()) == (before, 1)
 

@@ -1,7 +1,5 @@
 """A push that drops a backed-up volume and adds an empty one, as a renamed folder or key does."""
 
-import re
-
 import pytest
 
 from skep.model.installed import RepositoryAccess
@@ -76,12 +74,12 @@ async def test_the_hold_outlasts_the_old_stack_later_commits_and_the_leader(site
 
 
 @scenario
-async def test_a_renamed_key_is_held_until_the_advised_pin(site: Followed) -> None:
+async def test_a_renamed_key_is_held_until_its_volume_is_pinned(site: Followed) -> None:
     await open_shop(site)
     assert (await site.push(with_data("shop", "files")), await site.generation()) == ("failed", 1)
     assert "`name: shop_data` to volume files of stack shop" in await site.detail()
-    [(volume, node)] = re.findall(r"`skep volume pin (\S+) (\S+)`", await advice(site))
-    await site.core.volumes.pin(VolumeRequest(volume, "ann"), node)
+    [node] = site.swarm.nodes
+    await site.core.volumes.pin(VolumeRequest("shop_files", "ann"), node)
     await site.sleep(60)
     assert (await site.result(), await volumes(site)) == ("synced", {"shop_data", "shop_files"})
 
@@ -101,11 +99,3 @@ def test_a_volume_that_an_earlier_push_dropped_holds_nothing(prune: bool) -> Non
         assert (await site.push(BLOG), await site.push(BLOG, with_data("wiki"))) == ("synced", "synced")
 
     play(steps)
-
-
-@scenario
-async def test_a_volume_without_backups_gets_only_an_event(site: Followed) -> None:
-    for key in ("data", "files"):
-        assert await site.push(stack(volumes=[f"{key}:/data"], top={"volumes": {key: {}}})) == "synced"
-    notes = [event.message for event in site.core.event_log.since(0, "source/managers")]
-    assert any("shop_files would start empty" in note and "`name: shop_data`" in note for note in notes)

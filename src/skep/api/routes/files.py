@@ -42,6 +42,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             generations,
             marks=body.marks,
             no_backup=body.no_backup,
+            sender=body.sender.parsed() if body.sender else None,
         )
         return await commands.apply(files, Caller(who(request), body.why, body.if_generation), options)
 
@@ -55,6 +56,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             cached_images=body.cached_images,
             new_repositories=tuple(body.new_repositories),
             no_backup=body.no_backup,
+            sender=body.sender.parsed() if body.sender else None,
         )
         return await dry_runs.plan(await parser.read(_texts(body.files)), options)
 

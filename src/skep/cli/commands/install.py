@@ -13,10 +13,10 @@ from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
-from skep.cli.install.failed_builds import FailedBuilds
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.source import Handover, converted_files, ignore_warnings, line_end_warning
+from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import flush, plain, say
 from skep.installation.builds.builder import FolderBuilder, Freshness, freshness_of
@@ -94,9 +94,9 @@ def install(
     images = images or ("folder" if build else None)
     rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version, images) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
-    leader = _leader(secrets, settings, stacks, terminal, allowed, program, pull=pull)
-    leader = replace(leader, no_backup=no_backup, rollback_on_failure=rollback_on_failure, rebuilder=rebuilder)
-    leader = replace(leader, failed_builds=_failed_builds(secrets, again=build))
+    options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
+    options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build)
+    leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
     with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
@@ -127,19 +127,19 @@ def _leader(
     terminal: Terminal,
     allowed: Consent,
     program: Program,
-    *,
-    pull: bool,
+    options: StackOptions,
 ) -> ApiLeader:
     """The leader's side of the install. Also prints the warnings about the folder's files."""
     folder = secrets.folder
     converted = converted_files(folder.path, stacks)
     _warn(folder, stacks, converted)
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    handover = replace(_handover(secrets, settings, stacks, allowed), pulls=pull, converted=converted)
-    switch = DefaultsSwitch(folder.marker.defaults, is_requested=allowed.new_defaults)
-    return ApiLeader(
-        machines, settings, stacks, program.build, allowed.adopt, pull=pull, handover=handover, switch=switch
+    handover = replace(
+        _handover(secrets, settings, stacks, allowed), pulls=options.pull is not Pull.NO, converted=converted
     )
+    switch = DefaultsSwitch(folder.marker.defaults, is_requested=allowed.new_defaults)
+    options = replace(options, is_outdated=partial(_is_outdated, secrets))
+    return ApiLeader(machines, settings, stacks, program.build, options, handover=handover, switch=switch)
 
 
 def _builder(
@@ -173,8 +173,8 @@ def _surroundings(
     return Surroundings(connected, leader, terminal, program, holder, builder, _workloads(leader.stacks), build_lacking)
 
 
-def _failed_builds(secrets: Secrets, *, again: bool) -> FailedBuilds:
-    return FailedBuilds(lambda build: freshness_of(secrets.folder, build, secrets.key.digest).is_outdated, again)
+def _is_outdated(secrets: Secrets, build: ServiceBuild) -> bool:
+    return freshness_of(secrets.folder, build, secrets.key.digest).is_outdated
 
 
 def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:

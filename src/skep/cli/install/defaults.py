@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.servers import SERVERS_PATH
-from skep.cli.install.stacks import StacksPlan
+from skep.cli.install.stacks.plan import StacksPlan
 from skep.model.defaults import OLD_DEFAULTS, SWITCH_COMMAND, Defaults
 from skep.model.folder import MARKER_FILE
 

@@ -1,22 +1,22 @@
 """The calls of an install to the servers' API."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from skep.cli.client import Client, is_outage
-from skep.cli.command_table import WAIT_S
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
-from skep.cli.install.failed_builds import NO_BUILDS, FailedBuilds
 from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.source import Handover
-from skep.cli.install.stacks import Pull, StacksPlan, deliver_stacks, plan_stacks, with_rollback
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from skep.cli.output import plain
 from skep.cli.polling import reject_stale
 from skep.cli.server_list import ServerList
@@ -44,13 +44,9 @@ class ApiLeader:
     settings: FolderSettings
     stacks: Sequence[FolderStack]
     build: str
-    adopt: bool
-    no_backup: bool = field(default=False, kw_only=True)
-    rollback_on_failure: bool = field(default=False, kw_only=True)
-    pull: bool = field(default=False, kw_only=True)
+    options: StackOptions
     handover: Handover = field(default_factory=Handover, kw_only=True)
     switch: DefaultsSwitch = field(default_factory=DefaultsSwitch, kw_only=True)
-    failed_builds: FailedBuilds = field(default=NO_BUILDS, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _logins: dict[SshTarget, SshClient] = field(default_factory=dict)
     """One for each server, which all `_clients` share."""
@@ -113,11 +109,11 @@ class ApiLeader:
         client = self._client(servers) if servers else None
         self._previewed_by = client
         groups = ["apply machines.yaml"]
-        self._unchecked = known if self.adopt and not client else ()
-        if client and self.adopt:
+        self._unchecked = known if self.options.adopt and not client else ()
+        if client and self.options.adopt:
             self.machines.await_names(client, known)
         try:
-            if client and not self.adopt:
+            if client and not self.options.adopt:
                 self.machines.check_names(client, known)
             if client:
                 groups = self.machines.plan(client, skipped)
@@ -148,25 +144,21 @@ class ApiLeader:
 
     def _plan_stacks(self, client: Client | None, *, is_new: bool, switches: bool) -> StacksPlan:
         """Plan the install's deploys. If it `switches` the defaults, also plan those that it leaves to the source."""
-        if self.handover.has_stacks and not (self.pull or switches):
+        if self.handover.has_stacks and not (self._pulls or switches):
             return StacksPlan([], has_work=False)
         # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
         asked = None if self._rebuild_plan else client
-        return plan_stacks(
-            asked,
-            with_rollback(self.stacks) if self.rollback_on_failure else self.stacks,
-            adopt=self.adopt,
-            no_backup=self.no_backup,
-            pull=Pull.TOO if self.pull and switches else self._pull(),
-            is_new=is_new or bool(self._rebuild_plan),
-            login_for=self.settings.login_for,
-            builds=self.failed_builds,
-        )
+        options = self.options if switches else self._deploy_options()
+        options = replace(options, login_for=self.settings.login_for)
+        return plan_stacks(asked, self.stacks, options, is_new=is_new or bool(self._rebuild_plan))
 
-    def _pull(self) -> Pull:
-        if not self.pull:
-            return Pull.NO
-        return Pull.ONLY if self.handover.has_stacks else Pull.TOO
+    @property
+    def _pulls(self) -> bool:
+        return self.options.pull is not Pull.NO
+
+    def _deploy_options(self) -> StackOptions:
+        """The options of the install's own deploys. Beside a source, it only pulls."""
+        return replace(self.options, pull=Pull.ONLY) if self._pulls and self.handover.has_stacks else self.options
 
     def _unfinished(self, client: Client) -> list[str]:
         """The plan's lines for work that an install would do without any step on a host."""
@@ -212,10 +204,10 @@ class ApiLeader:
         if self.handover.has_stacks:
             unopened = deliver_repositories(client, self.settings, may_create=not self.rebuilder)
             failures += dict.fromkeys(unopened.values())
-            if self.pull:
+            if self._pulls:
                 failures += self._deploy(client, (), require_lock)
         elif self.rebuilder:
-            self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
+            self.rebuilder.deliver(client, require_lock, self._told, self.options)
         else:
             failures += self._deliver_content(client, require_lock)
         try:
@@ -269,20 +261,9 @@ class ApiLeader:
 
     def _deploy(self, client: Client, skipped: Collection[str], require_lock: Callable[[], None]) -> list[str]:
         """Deploy the stacks that are not `skipped`, and return the failures."""
+        options = replace(self._deploy_options(), skipped=skipped)
         try:
-            deliver_stacks(
-                client,
-                self.stacks,
-                timeout_s=WAIT_S,
-                adopt=self.adopt,
-                no_backup=self.no_backup,
-                told=self._told,
-                skipped=skipped,
-                require_lock=require_lock,
-                rollback_on_failure=self.rollback_on_failure,
-                pull=self._pull(),
-                builds=self.failed_builds,
-            )
+            deliver_stacks(client, self.stacks, options, told=self._told, require_lock=require_lock)
         except CommandError as error:
             return [str(error)]
         return []

@@ -6,11 +6,12 @@ from dataclasses import replace
 from hashlib import sha256
 
 from skep.cli.client import Client
-from skep.cli.command_table import WAIT_S
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
-from skep.cli.install.stacks import deliver_stacks, files_of
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import NO_OPTIONS, StackOptions
+from skep.cli.install.stacks.server import files_of
 from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
@@ -141,9 +142,7 @@ class Rebuilder:
         client: Client,
         require_lock: Callable[[], None],
         told: Collection[str] = (),
-        *,
-        adopt: bool = False,
-        no_backup: bool = False,
+        options: StackOptions = NO_OPTIONS,
     ) -> None:
         """Restore and deploy all stacks. Those that serve a repository come back first.
 
@@ -158,18 +157,10 @@ class Rebuilder:
                 due = self._open_repositories(client, left)
                 stacks = self._prepare(client, due)
                 left = left - due
+                skipped = {spec.name for spec in self._specs} - due.difference(self._blocked)
+                wave = replace(options, skipped=skipped, is_rebuild=True)
                 try:
-                    deliver_stacks(
-                        client,
-                        stacks,
-                        timeout_s=WAIT_S,
-                        told=told,
-                        skipped={spec.name for spec in self._specs} - due.difference(self._blocked),
-                        require_lock=require_lock,
-                        is_rebuild=True,
-                        adopt=adopt,
-                        no_backup=no_backup,
-                    )
+                    deliver_stacks(client, stacks, wave, told=told, require_lock=require_lock)
                 except CommandError as error:
                     failures.append(str(error))
             if not (failures or self._blocked):

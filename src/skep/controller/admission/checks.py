@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from skep.controller.admission.conflicts import ConflictCheck
-from skep.controller.admission.mount_checks import MountChecks
+from skep.controller.admission.data_risks import DataRisks
 from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import Validator
@@ -40,11 +40,11 @@ class Checks:
     safety: SafetyCheck
     volumes: VolumeChecks
     subnets: SubnetChecks
-    mounts: MountChecks
+    risks: DataRisks
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Return the notes for each object's plan: about its data, and about the addresses of its networks."""
-        found = await asyncio.gather(*(check.notes(requests) for check in (self.mounts, self.volumes, self.subnets)))
+        found = await asyncio.gather(*(check.notes(requests) for check in (self.risks, self.volumes, self.subnets)))
         return {
             request.key: tuple(note for notes in found for note in notes.get(request.key, ())) for request in requests
         }

@@ -27,8 +27,7 @@ from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
-from skep.model.volumes import VolumeSite, VolumeSwap, backup_policies, kept_volumes
-from skep.planner.backups.database_files import upgrade_notes
+from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.policy_checks import (
@@ -50,10 +49,8 @@ from skep.planner.volumes.checks import (
     unpinned_data,
     writer_of,
 )
-from skep.planner.volumes.paths import path_changes
 from skep.planner.volumes.pins import pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
-from skep.planner.volumes.swaps import swap_warning, unused_namesakes, volume_uses
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
@@ -207,30 +204,9 @@ class VolumeChecks:
             if notes:
                 notes += as_notes(await self._access_notes(request, cluster))
             if cluster.pins_volumes:
-                swap = await self._swap_notes(request, cluster, _beside(cluster, read))
-                notes = (*swap, *as_notes(await self._pin_notes(request, cluster)), *notes)
+                notes = (*as_notes(await self._pin_notes(request, cluster)), *notes)
             found[request.key] = notes
         return found
-
-    async def _swap_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[Remark]:
-        """Warn if a stack gets an empty volume, and the request or an earlier removal leaves another one unused."""
-        deployed = [spec for spec in cluster.stored.values() if spec.stack and spec.stack.stack == request.key.name]
-        if request.key.kind is Kind.STACK and path_changes(deployed, request.workloads):
-            return []  # the stack's own plan has that warning
-        pins = await self.pins.stored(cluster.name)
-        known = {mount.source for spec in cluster.stored.values() for mount in spec.mounts}.union(pins)
-        new = [use for volume, use in volume_uses(request.workloads).items() if volume not in known]
-        wanted = {mount.source for spec in cluster.after(beside) for mount in spec.mounts}
-        before = volume_uses(cluster.stored.values())
-        # A service that has left the file still runs on its volume, unless it is pruned.
-        own = {mount.source for spec in request.workloads for mount in spec.mounts}
-        declared = {f"{request.key.name}_{service.name}" for service in request.earlier.services}
-        left = volume_uses(spec for name, spec in cluster.stored.items() if name in declared).keys() - own
-        dropped = [use for volume, use in before.items() if volume in pins and (volume in left or volume not in wanted)]
-        dropped += unused_namesakes(new, pins.keys() - wanted - before.keys())
-        nodes = cluster.swarm.nodes if cluster.swarm and dropped else ()
-        added = [use for use in new if not (await self.pins.look_for(cluster.name, use.volume, nodes)).has]
-        return [Remark.warning(swap_warning(VolumeSwap(tuple(dropped), tuple(added))))] if dropped and added else []
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Name the data that no pin protects, and the volumes that the request adds or drops."""
@@ -269,7 +245,6 @@ class VolumeChecks:
         sets = await self.pins.set_policies(cluster.name)
         others = {volume: owner for volume, (owner, _) in sets.items() if volume in volumes and owner != stack}
         return (
-            *upgrade_notes(before, specs),
             *policy_notes(volumes, before, after, now_s, members, can_freeze=can_freeze),
             *(displaced_notes(others, after, await self.pins.stored(cluster.name)) if others else ()),
             *(joining_notes(new, before) if new else ()),

@@ -62,7 +62,9 @@ class Commands:
         specs = admitted.specs
         warnings = await self._intake.check_images_and_hosts(admitted, options)
         await self._intake.require_builds(admitted)
-        of_data = await self._intake.data_notes(admitted)
+        of_data, blocks = await self._intake.judge(admitted)
+        if blocks:
+            raise InvalidError(blocks)
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
         apply = partial(self._apply_one, admitted, by, options)
         has_hosts = bool(warnings)  # it has an entry for each group of hosts

@@ -63,7 +63,7 @@ class DryRuns:
             await with_next_runs(plan, self._catalog, spec, now_s) for plan, spec in zip(plans, specs, strict=True)
         ]
         plans = [replace(plan, remarks=(*warnings.get(Key.parse(plan.key), ()), *plan.remarks)) for plan in plans]
-        of_data = await self._intake.data_notes(admitted)
+        of_data, _ = await self._intake.judge(admitted)  # a plan shows a block among its remarks
         return tuple(
             with_origin(with_notes(plan, of_data), one, existing.get(one.spec.key))
             for plan, one in zip(plans, admitted.parsed, strict=True)

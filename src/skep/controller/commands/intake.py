@@ -99,10 +99,22 @@ class Intake:
         if faults:
             raise InvalidError(faults)
 
-    async def data_notes(self, admitted: Admitted) -> Notes:
-        """Say what the specs mean for data and for networks. Call this before they are stored."""
-        found = await self.checks.notes(admitted.data())
-        return {**found} | {key: (*notes, *found.get(key, ())) for key, notes in admitted.notes.items()}
+    async def judge(self, admitted: Admitted) -> tuple[Notes, list[Fault]]:
+        """The remarks about risks, data and networks, and the risks that block the request.
+
+        Call this before the specs are stored.
+        """
+        found, judgements = await asyncio.gather(
+            self.checks.notes(admitted.data()),
+            asyncio.gather(*(admitted.candidates[spec.key].risks() for spec in admitted.specs)),
+        )
+        notes = {}
+        blocks: list[Fault] = []
+        for source, judgement in zip(admitted.parsed, judgements, strict=True):
+            key = source.spec.key
+            notes[key] = (*admitted.notes.get(key, ()), *judgement.remarks, *found.get(key, ()))
+            blocks += (replace(fault, file=source.file) for fault in judgement.blocks)
+        return notes, blocks
 
 
 def _under_first_names(parsed: Sequence[ParsedSpec], names: Mapping[str, str]) -> tuple[list[ParsedSpec], Notes]:

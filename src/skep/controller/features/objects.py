@@ -2,7 +2,7 @@
 
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
-from skep.controller.admission.mount_checks import MountChecks
+from skep.controller.admission.data_risks import DataRisks
 from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
@@ -127,7 +127,7 @@ class Objects:
                 core.node_engines.has_login,
             ),
             SubnetChecks(catalog, topology, clusters, static),
-            MountChecks(catalog, core.observations, core.mounts),
+            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts),
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:

@@ -45,7 +45,7 @@ class SourceFeature(Feature):
         changes = StackChanges(
             objects.commands, objects.dry_runs, objects.stacks, core.mounts, core.repositories, options.prune
         )
-        volumes = SourceVolumes(own.name, core.catalog, core.pins, with_backups)
+        volumes = SourceVolumes(own.name, objects.stacks.risks.data, with_backups)
         parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock, volumes)
         self._driver = SourceDriver(parts, core.supervisor)
         self.source = Source(parts, self._driver)

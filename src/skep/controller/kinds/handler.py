@@ -15,6 +15,7 @@ from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.planner.stacks.risks import Judgement
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument
 
@@ -61,6 +62,9 @@ class Candidate(Protocol):
 
     async def image_faults(self) -> list[Fault]:
         """The faults that only registries can show."""
+
+    async def risks(self) -> Judgement:
+        """The risks that depend on the road of the request. Only a stack has several roads."""
 
     async def plan(self, worlds: Worlds) -> PlanView:
         """The effects of `store`."""

@@ -32,6 +32,7 @@ from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
 from skep.planner.backups.rollbacks import kept_policy_notes
+from skep.planner.stacks.risks import Judgement
 from skep.ports import Clock
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of
@@ -71,6 +72,9 @@ class MemberCandidate:
 
     async def image_faults(self) -> list[Fault]:
         return []
+
+    async def risks(self) -> Judgement:
+        return Judgement()
 
     async def plan(self, worlds: Worlds) -> PlanView:
         return await self.parts.preview.of_key(self.parsed.spec.key, worlds)

@@ -20,6 +20,7 @@ from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
+from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.trials import Trials
 from skep.controller.status.status import Status
@@ -37,6 +38,7 @@ from skep.model.views import (
     StackPlanView,
     StackTotalsView,
 )
+from skep.planner.stacks.risks import Judgement
 from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument
@@ -64,6 +66,9 @@ class _Candidate:
     async def image_faults(self) -> list[Fault]:
         return await self.requests.image_faults(self.survey, self.options)
 
+    async def risks(self) -> Judgement:
+        return await self.requests.risks.judge(self.survey, self.options)
+
     async def plan(self, worlds: Worlds) -> PlanView:
         return await self.requests.plan(self.survey, self.options)
 
@@ -72,7 +77,7 @@ class _Candidate:
             resolve = self.options.resolve
             return await write(Update(spec, again=True, resolve=resolve, deploy=deploy, outside=outside, delivery=sent))
 
-        return await self.requests.deploy(self.spec, self.request, self.options, if_generation, store)
+        return await self.requests.deploy(self.spec, self.survey, self.request, self.options, if_generation, store)
 
 
 class StackKind(KindHandler):
@@ -96,7 +101,14 @@ class StackKind(KindHandler):
         self._logs = logs
         services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images, parts.clock)
         self.requests = StackRequests(
-            parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons, pause
+            parts.catalog,
+            surveyor,
+            surveyor.objects,
+            services,
+            parts.checks.volumes,
+            self._redeploy_reasons,
+            pause,
+            StackRisks(parts.checks.risks, services),
         )
         self._transfers = transfers
         self.gates: list[Gate] = []

@@ -1,6 +1,6 @@
 """Checks, plans and sends the deploys and removals of the source.
 
-Nobody reads a plan before a push goes live. So some things that a deploy by hand only warns of are obstacles here.
+Admission judges the risks of a deploy. This module adds what only the source does: it waits for images, and prunes.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -23,12 +23,11 @@ from skep.model.errors import (
     RejectedError,
     UnavailableError,
 )
-from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.risks import FolderVolumes, Road, Sender
+from skep.model.spec import Key, Kind, StackSpec
 from skep.model.views import ApplyOptions, Caller, DryRun, PlanView
 from skep.planner.source.progress import Blocked, Obstacle
-from skep.planner.stacks import compose_rules
 from skep.planner.stacks.delivery import held_back
-from skep.planner.volumes.real_mounts import UnsavedFiles, is_disposable
 from skep.specs.hidden_values import HiddenValues
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text
@@ -40,14 +39,6 @@ OBSTACLES = (*_PASSING, InvalidError, RefusedError, RejectedError)
 
 class _MissingImagesError(InvalidError):
     """No registry provides some new images. They may still be pushed."""
-
-
-class HeldError(InvalidError):
-    """A valid deploy that a user must read first. `plans` are those of the request's stacks."""
-
-    def __init__(self, faults: Sequence[Fault], plans: Sequence[PlanView]) -> None:
-        super().__init__(tuple(faults))
-        self.plans = plans
 
 
 def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
@@ -68,30 +59,12 @@ class CheckedStack:
 
     mark: the keyed hash of its files in the commit.
     file: its request, with the options of the source.
-    unsaved: the files in its anonymous volumes, each with the new spec of its service.
-    hold: the reason why only a user may deploy it, if there is one.
     """
 
     name: str
     mark: str
     file: SourceFile
     notes: tuple[str, ...]
-    unsaved: Sequence[tuple[UnsavedFiles, WorkloadSpec]]
-    hold: str = ""
-
-
-def _refuse_losses(stacks: Sequence[CheckedStack], plans: Sequence[PlanView]) -> None:
-    """Raise InvalidError if the plans would replace or remove containers that have unsaved files."""
-    services = {service.name: service for plan in plans if plan.stack for service in plan.stack.services}
-    way = "Only a deploy by hand does that; run `skep source sync` after it"
-    faults = [
-        Fault(f"{spec.name} would lose the files in {files.place}. {way}. To keep the files, {files.remedy}")
-        for stack in stacks
-        for files, spec in stack.unsaved
-        if services[spec.name].restarts or (spec.mode == "replicated" and spec.count < services[spec.name].replicas)
-    ]
-    if faults:
-        raise InvalidError(faults)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,12 +90,7 @@ class StackChanges:
                 "skep cannot see whether a new volume has backups, because its repository has not opened. "
                 "Run `skep install`, and then `skep source sync`"
             )
-        checked = [await self._check(stack, specs) for stack in stacks]
-        if any(stack.unsaved for stack in checked):
-            _refuse_losses(checked, await self.plan(checked))
-        if holds := [Fault(stack.hold) for stack in checked if stack.hold]:
-            raise HeldError(holds, await self.plan(checked))
-        return checked
+        return [await self._check(stack, specs) for stack in stacks]
 
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> CheckedStack:
         """Check one stack's images, and prune its orphaned services only if that loses nothing."""
@@ -134,19 +102,23 @@ class StackChanges:
         spec = replace(stack.spec, rollback_on_failure=True, prune=bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
         file = SourceFile(stack.file, request_text(spec))
-        hold = compose_rules.hold_text(spec, stack.file) if survey.changes_rules() else ""
-        return CheckedStack(spec.name, stack.mark, file, notes, await self._unsaved(survey), hold)
+        return CheckedStack(spec.name, stack.mark, file, notes)
 
-    async def plan(self, stacks: Sequence[CheckedStack]) -> tuple[PlanView, ...]:
-        options = ApplyOptions(marks={stack.name: stack.mark for stack in stacks}, cached_images=True)
+    async def plan(self, stacks: Sequence[CheckedStack], folder: FolderVolumes) -> tuple[PlanView, ...]:
+        options = ApplyOptions(
+            marks={stack.name: stack.mark for stack in stacks}, cached_images=True, sender=Sender(Road.PUSH, folder)
+        )
         return await self.dry_runs.plan([stack.file for stack in stacks], options)
 
-    async def deploy(self, stacks: Sequence[CheckedStack], by: Caller, generations: Mapping[str, int]) -> list[str]:
+    async def deploy(
+        self, stacks: Sequence[CheckedStack], folder: FolderVolumes, by: Caller, generations: Mapping[str, int]
+    ) -> list[str]:
         """Apply the stacks, and return the notes of their plans. A change by hand since `generations` wins."""
         options = ApplyOptions(
             marks={stack.name: stack.mark for stack in stacks},
             if_generations={str(Key(Kind.STACK, stack.name)): generations[stack.name] for stack in stacks},
             cached_images=True,
+            sender=Sender(Road.PUSH, folder),
         )
         changes = await self.commands.apply([stack.file for stack in stacks], by, options)
         return [
@@ -184,16 +156,6 @@ class StackChanges:
         if survey.unreachable:
             raise UnavailableError(survey.unreachable)
         return survey
-
-    async def _unsaved(self, survey: StackSurvey) -> list[tuple[UnsavedFiles, WorkloadSpec]]:
-        """Return the files in anonymous volumes that a restart of their service would lose.
-
-        As for a restart, only the files of services with a named volume count. Many images keep a cache there.
-        """
-        specs = {spec.name: spec for spec in survey.workloads if spec.name in survey.services}
-        report = await self.mounts.look(survey.cluster.name, specs, wanted=lambda container, _: container.has_data)
-        found = ((files, specs[files.service]) for files in report.files if files.container.has_data)
-        return [(files, spec) for files, spec in found if not is_disposable(spec.mounts, files.path)]
 
     async def _losses(self, survey: StackSurvey, services: Collection[str]) -> list[str]:
         """The reasons why no commit could undo the removal of these services."""

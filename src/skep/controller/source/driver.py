@@ -21,6 +21,7 @@ from skep.model.errors import Fault, NotFoundError, UnavailableError, shortened
 from skep.model.installed import ExpectedServers
 from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncState
 from skep.model.views import Caller
+from skep.model.volumes import VolumeSwap
 from skep.planner.explain.installed_problems import is_installing
 from skep.planner.source import commits, progress, swaps
 from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, StackStates, Syncs
@@ -149,17 +150,20 @@ class SourceDriver:
     async def _store(self, syncs: Syncs, states: StackStates, is_active: bool) -> SourceRecord:
         """Store the syncs. Add the work of the newest commit, unless a request has come since its poll."""
         installed = await self._parts.installed()
-        volumes = await self._parts.volumes.facts(self._newest) if isinstance(self._newest, Commit) else None
+        record = replace(await self._records.get(), stacks=syncs)
+        swap = record.swap
+        if is_active and isinstance(self._newest, Commit):
+            swap = await self._parts.volumes.swap(record, self._newest, states)
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
             stored = replace(stored, stacks=syncs)
             is_current = is_active and not stored.paused and stored.requests == self._served
-            return self._with_poll(stored, states, installed, volumes) if is_current else stored
+            return self._with_poll(stored, states, installed, swap) if is_current else stored
 
         return await self._records.change(caught_up)
 
     def _with_poll(
-        self, record: SourceRecord, states: StackStates, installed: ExpectedServers, volumes: swaps.VolumeFacts | None
+        self, record: SourceRecord, states: StackStates, installed: ExpectedServers, swap: VolumeSwap
     ) -> SourceRecord:
         """Add the last poll's result to the record: an outage, a refused commit, or a commit's work."""
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
@@ -167,8 +171,7 @@ class SourceDriver:
         if isinstance(self._newest, Commit):
             if refusal := commits.defaults_refusal(self._newest, installed.defaults):
                 return commits.refused(record, CommitRefusedError(self._newest.info, [Fault(refusal)]))
-            assert volumes is not None
-            record = swaps.with_swap(record, self._newest, states, volumes)
+            record = swaps.with_swap(record, swap)
             return commits.accepted(record, self._newest, states, installed.setup, prune=self._parts.options.prune)
         return commits.refused(record, self._newest) if self._newest else record
 
@@ -202,11 +205,14 @@ class SourceDriver:
     async def _deploy(self, names: tuple[str, ...], commit: Commit, states: StackStates, by: Caller) -> None:
         changes = self._parts.changes
         stacks = [commit.stacks[name] for name in names]
+        folder = self._parts.volumes.folder(await self._records.get(), commit, states)
         try:
             checked = await changes.check(stacks)
             if not await self._records.may_act():
                 return
-            notes = await changes.deploy(checked, by, {name: states.get(name, ABSENT).generation for name in names})
+            notes = await changes.deploy(
+                checked, folder, by, {name: states.get(name, ABSENT).generation for name in names}
+            )
         except OBSTACLES as error:
             await self._note(names, blocked_by(error, stacks))
             return

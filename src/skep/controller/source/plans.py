@@ -3,15 +3,16 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.controller.source.changes import OBSTACLES, HeldError, StackChanges, blocked_by
+from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
 from skep.controller.source.driver import SourceParts
 from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
-from skep.model.remarks import Remark, as_notes, as_warnings
+from skep.model.remarks import Remark, Severity, as_notes, as_warnings
+from skep.model.risks import FolderVolumes
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.model.spec import StackSpec
 from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
-from skep.planner.source.progress import DUE, GONE, Obstacle, StackStates, Syncs, followed
+from skep.planner.source.progress import DUE, Obstacle, followed
 from skep.planner.source.reports import hold_text
 from skep.planner.source.swaps import swap_block, with_swap
 from skep.planner.stacks.clashes import warnings_among
@@ -32,7 +33,9 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     record = await parts.records.get()
     states = await parts.observer.observe()
     before = followed(record.stacks, states, now_s)
-    swapped = with_swap(replace(record, stacks=before), commit, states, await parts.volumes.facts(commit))
+    record = replace(record, stacks=before)
+    folder = parts.volumes.folder(record, commit, states)
+    swapped = with_swap(record, await parts.volumes.swap(record, commit, states))
     installed = await parts.installed()
     after = accepted(swapped, commit, states, installed.setup, prune=prune)
     syncs = followed(assigned(before, commit, states, prune=prune, retries=True), states, now_s)
@@ -45,7 +48,7 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
             plan = SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults)
         elif name in needs:
             makers = [commit.stacks[other] for other in sorted(needs[name] - {name})]
-            plan = await _deploy(parts.changes, commit.stacks[name], makers)
+            plan = await _deploy(parts.changes, folder, commit.stacks[name], makers)
             plan = replace(
                 plan,
                 remarks=(
@@ -62,34 +65,39 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
         plans.append(replace(plan, remarks=(*plan.remarks, *as_warnings(map(str, warnings)))))
     failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
     plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
-    notes = [] if after.swap.added else [*_rename_notes(syncs, states)]
+    notes = []
     if record.paused:
         notes.append(Remark("the source is paused: nothing changes until `skep source resume`"))
     hold = defaults_refusal(commit, installed.defaults) or hold_text(after)
     return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, remarks=tuple(notes))
 
 
-async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:
+async def _deploy(
+    changes: StackChanges, folder: FolderVolumes, stack: CommitStack, makers: Sequence[CommitStack]
+) -> SourceStackPlan:
     """Plan the deploy of one stack. `makers` are the stacks that create its networks.
 
     They join the request only if it fails alone, so that their faults do not become its.
     """
-    alone = await _first_of(changes, [stack])
-    return await _first_of(changes, [stack, *makers]) if alone.faults and makers else alone
+    alone = await _first_of(changes, folder, [stack])
+    return await _first_of(changes, folder, [stack, *makers]) if alone.faults and makers else alone
 
 
-async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> SourceStackPlan:
+async def _first_of(changes: StackChanges, folder: FolderVolumes, request: Sequence[CommitStack]) -> SourceStackPlan:
     """Check and plan a request, and return the plan of its first stack."""
     name = request[0].spec.name
     try:
         checked = await changes.check(request)
-        return SourceStackPlan(
-            name, SyncAction.DEPLOY, (await changes.plan(checked))[0], remarks=as_notes(checked[0].notes)
-        )
+        plan = (await changes.plan(checked, folder))[0]
     except OBSTACLES as error:
         blocked = blocked_by(error, request)
-        plan = error.plans[0] if isinstance(error, HeldError) else None
-        return SourceStackPlan(name, SyncAction.FAIL, plan, blocked.faults, remarks=as_notes(_WAITS[blocked.obstacle]))
+        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults, remarks=as_notes(_WAITS[blocked.obstacle]))
+    assert plan.stack is not None
+    blocks = tuple(remark.text for remark in plan.stack.remarks if remark.severity is Severity.BLOCKED)
+    others = tuple(remark for remark in plan.stack.remarks if remark.severity is not Severity.BLOCKED)
+    plan = replace(plan, stack=replace(plan.stack, remarks=others))
+    action = SyncAction.FAIL if blocks else SyncAction.DEPLOY
+    return SourceStackPlan(name, action, plan, blocks, remarks=as_notes(checked[0].notes))
 
 
 def _clashes(plan: SourceStackPlan, stack: StackSpec, due: Sequence[StackSpec]) -> list[Remark]:
@@ -126,15 +134,3 @@ def _history_notes(old: StackSync | None, new: StackSync) -> Iterator[str]:
         yield f"it was {old.detail}. The deploy undoes that"
     if old and old.mark == new.mark and old.state in (SyncState.FAILED, SyncState.BY_HAND):
         yield "its files have not changed, so only `skep source sync` deploys them"
-
-
-def _rename_notes(syncs: Syncs, states: StackStates) -> Iterator[Remark]:
-    gone = ", ".join(name for name, sync in syncs.items() if sync.state in GONE)
-    new = ", ".join(name for name, sync in syncs.items() if sync.state in DUE and name not in states)
-    if gone and new:
-        yield (
-            Remark.warning(
-                f"the branch adds {new}, and lacks {gone}. A renamed stack starts with empty volumes, and its "
-                "data stays in the old ones"
-            )
-        )

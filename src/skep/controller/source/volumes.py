@@ -1,39 +1,40 @@
-"""Reads the volumes of the cluster and of a commit, for `planner/source/swaps.py`."""
+"""Asks admission for the swaps of a whole commit. They block removals too, and outlast the commit."""
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_workloads import wanted_workloads, workloads_of
-from skep.controller.volume_pins import Pins
+from skep.controller.admission.data_risks import DataRisks
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.commit import Commit
-from skep.model.spec import Kind
-from skep.planner.source.swaps import VolumeFacts
-from skep.planner.volumes.swaps import volume_uses
+from skep.model.risks import FolderVolumes
+from skep.model.source import SourceRecord
+from skep.model.volumes import VolumeSwap
+from skep.planner.source.progress import StackStates
+from skep.planner.source.swaps import blocking_swap, followed_stacks
+from skep.planner.volumes.swaps import folder_volumes, left_uses
 
 
 @dataclass(frozen=True, slots=True)
 class SourceVolumes:
-    """Compares the volumes of an installation's `cluster` with those of a commit. It calls no engine.
-
-    with_backups: returns the volumes of a cluster that have a good backup.
-    """
+    """Compares a commit's volumes with those of the `cluster`. `with_backups` names its volumes that have backups."""
 
     cluster: str
-    catalog: SpecCatalog
-    pins: Pins
+    risks: DataRisks
     with_backups: Callable[[str], Collection[str]]
 
-    async def facts(self, commit: Commit) -> VolumeFacts:
-        """The volumes as they are deployed, and as the commit wants them."""
-        specs = await self.pins.declared(self.cluster)
-        pins = await self.pins.stored(self.cluster)
-        covered = {*await self.pins.policies(self.cluster, specs), *self.with_backups(self.cluster)}
-        stacks = (stack for stack in await self.catalog.list(Kind.STACK) if not (stack.removed or stack.fault))
-        uses = volume_uses(spec for stack in stacks for spec in wanted_workloads(stack.spec, self.cluster).values())
-        return VolumeFacts(
-            wanted=[spec for stack in commit.stacks.values() for spec in workloads_of(stack.spec, self.cluster)],
-            nodes={volume: pin.node_name for volume, pin in pins.items()},
-            mounted={mount.source for spec in specs for mount in spec.mounts},
-            backed_up=[use for volume, use in uses.items() if volume in covered],
-        )
+    def folder(self, record: SourceRecord, commit: Commit, states: StackStates) -> FolderVolumes:
+        """The volumes that the commit wants. It says nothing about the stacks that the source does not follow."""
+        stacks = {name: workloads_of(stack.spec, self.cluster) for name, stack in commit.stacks.items()}
+        return folder_volumes(stacks, unread=[*commit.unreadable, *(states.keys() - followed_stacks(record, states))])
+
+    async def swap(self, record: SourceRecord, commit: Commit, states: StackStates) -> VolumeSwap:
+        """The swap that blocks stacks of the commit. Call this before the commit is `accepted`."""
+        folder = self.folder(record, commit, states)
+        remembered = record.swap.dropped
+        orphans = {use.stack for use in remembered}.difference(commit.unreadable)
+        folder = replace(folder, unread=tuple(name for name in folder.unread if name not in orphans))
+        swap = blocking_swap(await self.risks.swaps(self.cluster, folder, remembered, self.with_backups(self.cluster)))
+        if swap.added or not commit.unreadable:
+            return swap
+        # The volumes of an unreadable stack show once it is corrected.
+        return VolumeSwap(tuple(left_uses([*remembered, *await self.risks.stored_uses(self.cluster)], folder, ())))

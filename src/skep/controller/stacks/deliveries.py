@@ -83,4 +83,10 @@ def _view(document: SpecDocument) -> DeliveryView | None:
     # A wait ends before a stopped service has started, and before a service that runs once has exited.
     deploy = current_deploy(document)
     has_failed = is_current and (bool(deploy.failed_later) or (deploy.failed and not deploy.succeeded))
-    return DeliveryView(document.key.name, delivery.mark, delivery.confirmed and not has_failed, replaced)
+    return DeliveryView(
+        document.key.name,
+        delivery.mark,
+        delivery.confirmed and not has_failed,
+        replaced,
+        rolled_back=bool(replaced and deploy.restores),
+    )

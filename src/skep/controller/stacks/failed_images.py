@@ -3,12 +3,12 @@
 Images are compared as the files name them. The history has no digests of a failed release.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from skep.controller.repository.stack_history import since_deletion, stack_of
 from skep.model.builds import is_build, readable
-from skep.model.remarks import Remark
+from skep.model.risks import Risk, RiskKind
 from skep.model.spec import StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ServicePlanView
@@ -24,25 +24,39 @@ def with_failed_images(
     plans: Sequence[ServicePlanView], spec: StackSpec, before: SpecDocument | None
 ) -> tuple[ServicePlanView, ...]:
     """The plans of a deploy of `spec`, with their `failed_in`. `before` is the stored stack."""
-    history = since_deletion(before) if before else []
-    if not any(map(_has_failed, history[1:])):
-        return tuple(plans)
-    releases = [(revision, _images(stack_of(revision.spec))) for revision in documents.readable(history)]
-    failed = {name: _failed_in(name, image, releases) for name, image in _images(spec).items()}
+    failed = _failures(spec, before)
     return tuple(replace(plan, failed_in=failed.get(plan.name, 0)) for plan in plans)
 
 
-def failed_image_warnings(plans: Sequence[ServicePlanView], spec: StackSpec) -> Iterator[Remark]:
-    """A warning for each plan that has a `failed_in`."""
-    for plan in (plan for plan in plans if plan.failed_in):
-        image = _images(spec)[plan.name]
-        advice = "run `skep install --build` with a corrected source" if is_build(image) else "name another one"
-        yield (
-            Remark.warning(
-                f"{plan.name} may fail again, because this deploy brings back {readable(image)}, whose last "
-                f"release failed in generation {plan.failed_in}. If the image was the cause, {advice}"
-            )
+def failed_image_risks(spec: StackSpec, before: SpecDocument | None, outdated: Collection[str]) -> Iterator[Risk]:
+    """A risk for each failed image that returns. `outdated` are the services whose source is newer than their build.
+
+    With an unchanged source, the failure may have had another cause.
+    """
+    for service, generation in _failures(spec, before).items():
+        image = _images(spec)[service]
+        cause = (
+            f"{service} may fail again, because this deploy brings back {readable(image)}, whose last release failed "
+            f"in generation {generation}"
         )
+        if service in outdated:
+            yield Risk(
+                RiskKind.OUTDATED_FAILED_BUILD,
+                f"the last release of {readable(image)} failed in generation {generation}, and its source has changed "
+                "since. Run `skep install --build`",
+            )
+        else:
+            advice = "run `skep install --build` with a corrected source" if is_build(image) else "name another one"
+            yield Risk(RiskKind.FAILED_IMAGE, f"{cause}. If the image was the cause, {advice}")
+
+
+def _failures(spec: StackSpec, before: SpecDocument | None) -> dict[str, int]:
+    """For each service whose image has failed before, the generation of that failure."""
+    history = since_deletion(before) if before and not before.removed else []
+    if not any(map(_has_failed, history[1:])):
+        return {}
+    releases = [(revision, _images(stack_of(revision.spec))) for revision in documents.readable(history)]
+    return {name: failed for name, image in _images(spec).items() if (failed := _failed_in(name, image, releases))}
 
 
 def _failed_in(service: str, image: str, releases: Sequence[_Release]) -> int:

@@ -2,18 +2,14 @@
 
 from collections.abc import Sequence
 
-from skep.controller.repository.stack_history import (
-    since_deletion,
-)
+from skep.controller.repository.stack_history import since_deletion
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.remarks import Remark, as_notes
-from skep.model.views import (
-    ServicePlanView,
-)
-from skep.planner.stacks import compose_projects, compose_rules
+from skep.model.views import ServicePlanView
+from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.objects import data_of
 from skep.planner.stacks.ports import port_remarks
@@ -24,20 +20,10 @@ from skep.store.documents import SpecDocument
 def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[Remark]:
     """The remarks about the stack's files, in the order of the plan. `services` are the plans of its services."""
     return [
-        *_path_notes(survey),
+        *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey, services),
         *_open_ports(survey, services),
     ]
-
-
-def _path_notes(survey: StackSurvey) -> list[Remark]:
-    """Return the warnings about changed paths, and what each new path becomes. A rollback is never held."""
-    if survey.rollback:
-        return [Remark.warning(f"{change.effect}. A rollback moves no data") for change in survey.path_changes()]
-    warnings = [change.warning for change in survey.path_changes()]
-    if survey.changes_rules():
-        warnings.append(Remark.warning(f"{compose_rules.rules_text(survey.spec)}. Check each changed value"))
-    return [*warnings, *as_notes(path_notes(survey.spec.contents, survey.earlier_contents()))]
 
 
 def _open_ports(survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[Remark]:

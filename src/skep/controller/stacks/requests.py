@@ -24,12 +24,13 @@ from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
-from skep.controller.stacks.failed_images import failed_image_warnings, with_failed_images
+from skep.controller.stacks.failed_images import with_failed_images
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.plan_remarks import cluster_remarks, survey_remarks
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
+from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -108,6 +109,7 @@ class StackRequests:
     volumes: VolumeChecks
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
     pause: SitePause
+    risks: StackRisks
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""
@@ -124,8 +126,9 @@ class StackRequests:
             survey = await self.survey(spec, request)
         except RefusedError as error:
             raise InvalidError([Fault(str(error))]) from None
-        if faults := _faults(survey, options):
-            raise InvalidError(faults)
+        if faults := [*stack_faults(survey, adopt=options.adopt)]:
+            # A renamed stack also clashes with its old self. The user must hear of its data before removing that.
+            raise InvalidError([*(await self.risks.judge_specs(survey, options)).blocks, *faults])
         return survey
 
     async def image_faults(self, survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
@@ -156,9 +159,8 @@ class StackRequests:
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
         if spec.contents.backup != stack_of(target.spec).contents.backup:
             notes += (f"stack {spec.name} {KEEPS_POLICY}",)
-        return Rollback(
-            spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: as_notes(notes)}), outside
-        )
+        remarks = (*as_notes(notes), *(await self.risks.judge_specs(survey, PLAIN)).remarks)
+        return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: remarks}), outside)
 
     async def check_rollback(self, document: SpecDocument) -> str:
         """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.
@@ -211,6 +213,7 @@ class StackRequests:
     async def deploy(
         self,
         spec: StackSpec,
+        admitted: StackSurvey,
         request: Sequence[Spec],
         options: ApplyOptions,
         if_generation: int | None,
@@ -218,14 +221,17 @@ class StackRequests:
     ) -> ChangeView:
         """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
 
-        Admission is repeated under the lock, because another deploy may have come first.
+        Admission is repeated under the lock, because another deploy may have come since the stack was `admitted`.
         """
         cluster = await self.surveyor.locate(spec, request)
         async with self.objects.lock(cluster):
             if if_generation is not None:
                 require_generation(spec.key, await self.catalog.get(spec.key), if_generation)
             survey = await self.surveyor.survey(spec, cluster, request)
-            if faults := _faults(survey, options):
+            faults = [*stack_faults(survey, adopt=options.adopt)]
+            if not faults and _generation(survey) != _generation(admitted):
+                faults += (await self.risks.judge(survey, options)).blocks
+            if faults:
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
@@ -286,7 +292,7 @@ class StackRequests:
         services = with_failed_images(services, spec, before)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*failed_image_warnings(services, spec), *as_notes(reasons)]
+        notes = [*as_notes(reasons)]
         notes += [*images.warnings(survey), *cluster_remarks(survey, before)]
         notes += as_notes(await self._rerun_notes(survey, services))
         notes += survey_remarks(survey, services)
@@ -444,6 +450,10 @@ class StackRequests:
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
 
 
+def _generation(survey: StackSurvey) -> int:
+    return survey.before.generation if survey.before else 0
+
+
 def _stored_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
     """The cluster's workloads before the deploy."""
     documents = (survey.stored[name] for name in sorted(survey.local & survey.stored.keys()))
@@ -473,10 +483,3 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
         if adds_adopt or adds_no_backup:
             return None
     return stored if to_json(spec) == before.spec else None
-
-
-def _faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
-    """The reasons to refuse a deploy. A delivery, which has a mark, must also leave no path's data behind."""
-    held = survey.path_changes() if survey.spec.name in options.marks else []
-    holds = (Fault(change.refusal, f"services.{change.service}.volumes") for change in held)
-    return [*stack_faults(survey, adopt=options.adopt), *holds]

@@ -93,18 +93,16 @@ class StackSurvey:
         found = self.stored.get(name)
         return found if found and found.owner and found.owner.stack == self.spec.name and not found.removed else None
 
-    def _deployed(self) -> list[WorkloadSpec]:
+    def deployed(self) -> list[WorkloadSpec]:
         """The stack's workloads before the request."""
         specs = (spec_of(one.spec) for name, one in self.stored.items() if self.own_workload(name) and not one.fault)
         return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
 
     def path_changes(self) -> list[PathChange]:
-        """The changes of mounts for which a delivery is held, also in the services that it would adopt."""
-        unmanaged = self._unmanaged()
-        changes = path_changes([*self._deployed(), *unmanaged], self.workloads)
-        return [replace(change, adopts=bool(unmanaged)) for change in changes]
+        """The changes of paths that leave data behind, also in the services that the request would adopt."""
+        return path_changes([*self.deployed(), *self.unmanaged()], self.workloads)
 
-    def _unmanaged(self) -> list[WorkloadSpec]:
+    def unmanaged(self) -> list[WorkloadSpec]:
         """The stack's running services that skep does not manage yet, as workloads."""
         stack = self.spec.name
         names = (*(one.name for one in self.workloads), *self.orphans())
@@ -113,7 +111,7 @@ class StackSurvey:
 
     def changes_rules(self) -> bool:
         """Whether the request adds `x-skep.compose` to services that the stack has, or removes it."""
-        return changes_rules(self.spec, self._deployed())
+        return changes_rules(self.spec, self.deployed())
 
     def new_workloads(self) -> list[WorkloadSpec]:
         """The services that the request starts for the first time."""

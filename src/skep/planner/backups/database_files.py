@@ -83,7 +83,7 @@ def writing_image(
     if (spec := database_of(volume, specs)) is None:
         return ""
     image = live.get(spec.name, spec.image)
-    earlier = "" if _leaves_image(spec) else unaliased(settled.get(spec.name, ""))
+    earlier = "" if leaves_image(spec) else unaliased(settled.get(spec.name, ""))
     return earlier if earlier and not can_read(image, earlier) else image
 
 
@@ -103,7 +103,7 @@ def with_images(item: TransferItem, survey: VolumeSurvey) -> TransferItem:
     return replace(item, image=writing_image(item.volume, survey.specs, live, survey.settled_images))
 
 
-def _leaves_image(spec: WorkloadSpec) -> bool:
+def leaves_image(spec: WorkloadSpec) -> bool:
     """Whether another tool chooses the workload's image."""
     return spec.stack is not None and "image" in spec.stack.options.leave
 
@@ -111,7 +111,7 @@ def _leaves_image(spec: WorkloadSpec) -> bool:
 def _reading_image(spec: WorkloadSpec, live: Mapping[str, str]) -> str:
     """The image of a workload's next start: the declared one, unless the live one is its build or another tool's."""
     image = live.get(spec.name, spec.image)
-    return image if _leaves_image(spec) or is_of_tag(image, spec.image) else spec.image
+    return image if leaves_image(spec) or is_of_tag(image, spec.image) else spec.image
 
 
 def _image_in_set(backup: BackupSet, spec: WorkloadSpec) -> str:
@@ -270,20 +270,3 @@ def _dump_line(spec: WorkloadSpec) -> str:
     line = f"`x-skep: {{database: {server}}}` on service {spec.stack.service}"
     has_own_policy = any(mount.backup for mount in spec.mounts if mount.source in database_volumes(spec))
     return f"{line}, and move the volume's `backup` to the top of the file" if has_own_policy else line
-
-
-def upgrade_notes(before: Iterable[WorkloadSpec], after: Iterable[WorkloadSpec]) -> Iterator[Remark]:
-    """Warn of each PostgreSQL that gets another major version, and keeps its volume. Nothing converts its files."""
-    earlier = {spec.name: spec for spec in before}
-    for spec in (spec for spec in after if spec.name in earlier):
-        old = earlier[spec.name]
-        majors = [major_of(image) for image in (old.image, spec.image) if server_in(image) == "postgres"]
-        volumes = sorted(database_volumes(old) & database_volumes(spec))
-        if volumes and len(set(filter(None, majors))) == 2:
-            yield (
-                Remark.warning(
-                    f"{spec.name} would start empty or not at all, because PostgreSQL {majors[1]} cannot read the "
-                    f"files of {majors[0]} in volume {volumes[0]}. Take a dump and stop the service before this "
-                    "deploy, and restore that dump before you start it again"
-                )
-            )

@@ -9,7 +9,7 @@ Read `commits.py` first. It turns a commit into a sync for each stack. `progress
 follows them to their end, and `reports.py` words the state, problems and events.
 
 A bad commit can remove little. If it would remove more than half of the stacks, it is held and changes
-nothing. `swaps.py` holds the stacks of a commit that would put an empty volume in place of a backed-up one.
+nothing. `swaps.py` blocks the stacks of a commit that would put an empty volume in place of one with data.
 A removed stack serves until its heirs have succeeded. A change by hand stays until a commit changes
 that stack.
 """

@@ -10,9 +10,9 @@ from skep.planner.explain.installed_problems import INSTALL, in_installation
 from skep.planner.explain.messages import EventText
 from skep.planner.explain.object_problems import listing
 from skep.planner.source.progress import BUSY, is_refused
-from skep.planner.source.swaps import held_stacks, swap_advice, swap_text
+from skep.planner.source.swaps import swap_advice, swap_text
 from skep.planner.stacks.deploy import TOLERATED_S
-from skep.planner.volumes.swaps import swap_cause
+from skep.planner.volumes.swaps import swap_cause, swapped_stacks
 
 SOURCE = "source"
 """The kind of its problems and events. Their subject is the installation."""
@@ -96,7 +96,7 @@ def problems(site: str, record: SourceRecord, now_s: float) -> Iterator[ProblemV
     A failed deploy that was not rolled back has the problems of its stack, and none here.
     """
     yield from _own_problems(site, record, now_s)
-    held = held_stacks(record.swap)  # one problem covers these
+    held = swapped_stacks(record.swap)  # one problem covers these
     record = replace(record, stacks={name: sync for name, sync in record.stacks.items() if name not in held})
     syncs = record.stacks.values()
     failed = {sync.commit.id for sync in syncs if is_refused(sync)} | {sync.undone for sync in syncs if sync.undone}
@@ -142,7 +142,7 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
         attention = Attention.NEEDS_YOU if now_s - record.outage_s >= OUTAGE_S else Attention.UNDER_WAY
         yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")
     if record.swap.added:
-        cause = f"a push is held, because {swap_cause(record.swap)}"
+        cause = f"a push is blocked, because {swap_cause(record.swap)}"
         yield _problem(site, "VolumeReplaced", cause, swap_advice(record.swap))
     hold = "" if record.swap.added else hold_text(record)
     if record.commit and (error := record.refusal or hold):

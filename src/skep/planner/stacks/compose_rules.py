@@ -1,10 +1,11 @@
 """Notices a deploy that adds `x-skep.compose` to a running stack, or removes it.
 
-The same files then give other values, and no diff of the files shows which. So a plan warns, and a push is held.
+The same files then give other values, and no diff of the files shows which.
 """
 
 from collections.abc import Iterable
 
+from skep.model.risks import Road
 from skep.model.spec import StackSpec, WorkloadSpec
 
 
@@ -15,20 +16,12 @@ def changes_rules(stack: StackSpec, running: Iterable[WorkloadSpec]) -> bool:
     return any(wanted.get(origin.service, origin.options.compose) != origin.options.compose for origin in origins)
 
 
-def rules_text(stack: StackSpec) -> str:
+def rules_text(stack: StackSpec, road: Road) -> str:
     """Say how the rules change, and what that can break."""
     has_key = any(service.options.compose for service in stack.contents.services)
     change = "adding" if has_key else "removing"
+    plan = " in `skep source plan`" if road is Road.PUSH else ""
     return (
         f"{change} x-skep.compose can change passwords, commands and ports of the running services, "
-        "and a database keeps its old password"
-    )
-
-
-def hold_text(stack: StackSpec, file: str) -> str:
-    """Explain why a push is held, and how to go on."""
-    deploy = f"skep stack deploy -c {file} {stack.name} --resolve-image changed --wait"
-    return (
-        f"{rules_text(stack)}. `skep source plan` names each changed value. "
-        f"If they are right, run `{deploy}` in a checkout of this commit, and then `skep source sync`"
+        f"and a database keeps its old password. Check each changed value{plan}"
     )

@@ -1,7 +1,7 @@
 """Says what a stack's `./paths` become, and finds the changes of mounts that would leave data behind.
 
 A path's volume is named after its spelling, and exists only while the folder has no file there. So a small edit can
-replace it. The server holds such a delivery, and only a deploy by hand carries it out.
+replace it. Unlike a swap, such a change needs no new volume to be a risk.
 """
 
 import posixpath
@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from skep.model.json import list_at, object_at
 from skep.model.paths import PATH_LABEL, mounted_paths
-from skep.model.remarks import Remark
+from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
-from skep.planner.volumes.swaps import by_hand_command, naming_edit
+from skep.planner.volumes.swaps import naming_edit
 
 _LINES_MAX = 3
 
@@ -55,29 +55,17 @@ def _described_files(contents: StackContents) -> Iterator[str]:
 class PathChange:
     """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it.
 
-    adopts: the stack's deploy needs `--adopt`.
+    volume: the source of the old mount, if there was one.
     """
 
-    stack: str
     service: str
     effect: str
     remedy: str
-    adopts: bool = False
+    volume: str = ""
 
     @property
-    def refusal(self) -> str:
-        """The reason to hold a delivery."""
-        return f"the deploy is held, because {self.effect}. {self.remedy}. {self._way_past}"
-
-    @property
-    def warning(self) -> Remark:
-        """The note in a plan, which may be that of a delivery or of a deploy by hand."""
-        return Remark.warning(f"{self.effect}. An install or a push of this is held. {self.remedy}. {self._way_past}")
-
-    @property
-    def _way_past(self) -> str:
-        flag = " --adopt" if self.adopts else ""
-        return f"If the change is meant, deploy it once by hand: `{by_hand_command(self.stack)}{flag}`"
+    def risk(self) -> Risk:
+        return Risk(RiskKind.PATH_CHANGED, f"{self.effect}. {self.remedy}", f"services.{self.service}.volumes")
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
@@ -116,7 +104,7 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
         effect = f"{new.name} would no longer have the data of {data} at {before.target}"
         if after and after.source:
             effect += f", but {'volume ' if after.type == 'volume' else ''}{after.source}"
-        yield _change(new, effect, _remedy(new, before, old_path, new_path))
+        yield _change(new, effect, _remedy(new, before, old_path, new_path), before.source)
 
 
 def _remedy(new: WorkloadSpec, before: Mount, old_path: str, new_path: str) -> str:
@@ -139,9 +127,9 @@ def _of_files(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[PathChange]:
             yield _change(new, effect, f"The file {path} is missing: add it, and check that git does not ignore it")
 
 
-def _change(spec: WorkloadSpec, effect: str, remedy: str) -> PathChange:
+def _change(spec: WorkloadSpec, effect: str, remedy: str, volume: str = "") -> PathChange:
     assert spec.stack is not None
-    return PathChange(spec.stack.stack, spec.stack.service, effect, remedy)
+    return PathChange(spec.stack.service, effect, remedy, volume)
 
 
 def _mount_at(spec: WorkloadSpec, target: str) -> Mount | None:

@@ -6,7 +6,7 @@ No spec shows an image's `VOLUME`. `controller/node_facts/mounts.py` reads what 
 import posixpath
 import re
 import shlex
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -15,6 +15,7 @@ from skep.model.engine import Node, Service, is_job
 from skep.model.json import list_at, object_at
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import HELPER_LABEL
+from skep.model.risks import Risk, RiskKind
 from skep.model.runs import RUN_LABEL
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
@@ -211,6 +212,16 @@ def mount_report(
     ]
     judged = {found.container.id for found in files}
     return MountReport(containers, files, {id: why for id, why in unseen.items() if id not in judged})
+
+
+def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
+    """The risks of giving a service this spec. `is_replaced`: that is known to end one of its containers."""
+    own = report.of(spec.name)
+    for files in own.files:
+        if not is_disposable(spec.mounts, files.path):
+            is_lost = is_replaced and files.container.has_data
+            yield Risk(RiskKind.ANONYMOUS_FILES_LOST if is_lost else RiskKind.ANONYMOUS_FILES, files.note)
+    yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)
 
 
 def with_files(effect: DrainEffectView, node: Node, report: MountReport) -> DrainEffectView:

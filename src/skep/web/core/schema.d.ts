@@ -31,6 +31,7 @@ export interface ApplyBody {
   ifGenerations?: Array<GenerationBody>;
   marks?: Record<string, string>;
   noBackup?: boolean;
+  sender?: SenderBody | null;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -186,6 +187,7 @@ export interface DeliveryView {
   replaced: string;
   restored: boolean;
   hosts: Array<string>;
+  rolledBack: boolean;
 }
 
 export interface DescriptionView {
@@ -362,6 +364,13 @@ export interface Finding {
   node: string;
   nodeId: string;
   network: string;
+}
+
+export interface FolderBody {
+  stacks?: Array<string>;
+  uses?: Array<VolumeUseBody>;
+  mounted?: Array<string>;
+  unread?: Array<string>;
 }
 
 export interface Gap {
@@ -660,6 +669,7 @@ export interface PlanBody {
   kind?: "group" | "workload" | "stack" | null;
   cachedImages?: boolean;
   noBackup?: boolean;
+  sender?: SenderBody | null;
   newRepositories?: Array<string>;
 }
 
@@ -985,6 +995,12 @@ export interface ScheduleView {
   last: Run | null;
 }
 
+export interface SenderBody {
+  road: "install" | "by-hand" | "recovery";
+  folder?: FolderBody | null;
+  outdatedBuilds?: Array<string>;
+}
+
 export interface ServersBody {
   build: string;
   settings: Record<string, string>;
@@ -1069,7 +1085,7 @@ export interface SetView {
   restoreSeconds: number;
 }
 
-export type Severity = "note" | "warning";
+export type Severity = "note" | "warning" | "blocked";
 
 export interface SnapshotView {
   id: string;
@@ -1509,6 +1525,13 @@ export interface VolumeListView {
 }
 
 export type VolumeState = "pinned" | "not-pinned" | "unavailable" | "lost" | "left-behind" | "split" | "remote" | "local" | "unknown";
+
+export interface VolumeUseBody {
+  volume: string;
+  stack: string;
+  mount: string;
+  path?: string;
+}
 
 export interface VolumeView {
   name: string;

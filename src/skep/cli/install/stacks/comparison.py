@@ -1,0 +1,138 @@
+"""Compares a folder's stacks with the server's, and words the differences that stay."""
+
+from collections.abc import Iterable, Iterator
+
+from skep.cli.client import is_outage
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks.options import Pull
+from skep.cli.install.stacks.server import DeployedStack, StackServer
+from skep.cli.output import plain
+from skep.planner.stacks.delivery import Verdict, judge, needs_of
+
+
+class Comparison:
+    """The folder's stacks beside the server's. `due` are those to deploy. The skipped ones are left out."""
+
+    def __init__(self, server: StackServer) -> None:
+        options = server.options
+        self._pull = options.pull
+        self._lookup_notes: list[str] = []
+        self._stacks = {stack.spec.name: stack for stack in server.folder if stack.spec.name not in options.skipped}
+        self._found = server.objects()
+        self._last = self._found.deliveries
+        self.verdicts = {name: self._verdict(name) for name in self._stacks}
+        if self._pull is not Pull.NO:
+            delivered = [name for name, verdict in self.verdicts.items() if verdict is Verdict.DELIVERED]
+            self.verdicts |= {name: Verdict.MOVED for name in delivered if self._may_have_moved(server, name)}
+        self.due = {name: stack for name, stack in self._stacks.items() if self._is_due(self.verdicts[name])}
+        self.specs = [stack.spec for stack in self.due.values()]
+        self.needs = needs_of(self.specs, self._last.values())
+
+    def _verdict(self, name: str) -> Verdict:
+        if (deployed := self._found.stacks.get(name)) is None:
+            return Verdict.CHANGED
+        return judge(self._stacks[name].mark, self._last.get(name), deployed.reasons)
+
+    def _is_due(self, verdict: Verdict) -> bool:
+        return verdict is Verdict.MOVED if self._pull is Pull.ONLY else verdict.deploys
+
+    def _may_have_moved(self, server: StackServer, name: str) -> bool:
+        """Whether a tag of a delivered stack has moved. A refused lookup counts, so that its deploy reports it."""
+        try:
+            plan = server.plan(name, [self._stacks[name]])
+        except CommandError as error:
+            if is_outage(error):
+                raise
+            return True
+        if not plan.may_change_image:
+            self._lookup_notes += (plain(f"stack/{name}: {remark}") for remark in plan.remarks)
+        return plan.may_change_image
+
+    def required_generations(self, names: Iterable[str]) -> dict[str, int]:
+        """The generations that keep a pull from undoing a push that has come in between."""
+        return {name: self._found.stacks[name].generation for name in names if self._pull is Pull.ONLY}
+
+    def by_hand(self, name: str) -> str:
+        """The change that someone has made since the last delivery, if any. A rollback by skep is none."""
+        return plain(self._last[name].replaced) if name in self._last and not self._undone(name) else ""
+
+    def _undone(self, name: str) -> str:
+        """Describe skep's rollback of the stack's last deploy, if there was one."""
+        return self._found.stacks[name].undone if name in self._found.stacks else ""
+
+    def notes(self) -> Iterator[str]:
+        """Name all that differs from the folder and stays, and the tags that no registry has answered for."""
+        yield from self._lookup_notes
+        if self._pull is Pull.ONLY:
+            others = sorted(self._last.keys() - self._stacks.keys())
+            yield from (f"stack/{plain(name)}: not in the folder, so its tags are not looked up" for name in others)
+            return
+        for name, deployed in self._found.stacks.items():
+            if name in self._stacks:
+                yield from (f"stack/{name}: {plain(note)}" for note in self._stack_notes(name, deployed))
+            else:
+                yield f"stack/{name}: not in the folder, and stays. To remove it: `skep stack rm {name}`"
+        yield from (f"workload/{name}: not in the folder, and stays" for name in self._found.workloads)
+        for name in self._found.unmanaged:
+            if name not in self._stacks:
+                yield f"stack/{plain(name)}: not in the folder, and stays. skep does not manage it"
+
+    def _stack_notes(self, name: str, deployed: DeployedStack) -> Iterator[str]:
+        if self.verdicts[name] is Verdict.REPLACED:
+            yield f"{self._kept(name)}. {self._way_on(name)}"
+        if name not in self.due and deployed.trouble:
+            yield f"unchanged in the folder, but {deployed.trouble}"
+        declared = {service.name for service in self._stacks[name].spec.contents.services}
+        extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
+        if extra:
+            advice = f"To remove them: `{self._command(name)} --prune`"
+            yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
+
+    def abandoned(self) -> list[str]:
+        """A failure for each stack that was changed or rolled back before its deploy from the folder had succeeded.
+
+        A rollback stays, so that the next install causes no second outage. It does not make the deploy a success.
+        """
+        if self._pull is Pull.ONLY:
+            return self._unpulled()
+        return [
+            f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
+            f"{self._correction(name)}{self._retry(name)}"
+            for name, verdict in self.verdicts.items()
+            if verdict is Verdict.ABANDONED
+        ]
+
+    def _way_on(self, name: str) -> str:
+        """The advice for a stack that was changed by hand. It never leads back to a release that a user has left."""
+        if self._last[name].rolled_back:
+            return "The folder still has the release that was rolled back, so correct or revert it before other changes"
+        return f"To return to the folder's version: `{self._command(name)}`"
+
+    def _retry(self, name: str) -> str:
+        """The clause that offers another attempt, unless a user has rolled the release back."""
+        if self._undone(name):
+            return f", or try them again: `{self._command(name)} --rollback-on-failure`"
+        return "" if self._last[name].rolled_back else f", or try them again: `{self._command(name)}`"
+
+    def _correction(self, name: str) -> str:
+        if self._stacks[name].stack.builds:
+            return "After a change of its source, run `skep install --build`. Otherwise correct its files"
+        return "Correct its files"
+
+    def _unpulled(self) -> list[str]:
+        """A failure for each stack of the folder that runs another version."""
+        pulled = {name for name, verdict in self.verdicts.items() if verdict in (Verdict.DELIVERED, Verdict.MOVED)}
+        return [
+            f"stack/{name}: its tags were not looked up, because it does not run this folder's version. "
+            "Run `git pull`, and see `skep source status`"
+            for name in sorted(self._stacks.keys() - pulled)
+        ]
+
+    def _kept(self, name: str) -> str:
+        if undone := self._undone(name):
+            return undone
+        change = self.by_hand(name) or "deployed with another tool"
+        return f"changed by hand ({change}), which stays until the folder changes this stack"
+
+    def _command(self, name: str) -> str:
+        return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"

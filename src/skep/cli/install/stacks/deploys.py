@@ -1,0 +1,105 @@
+"""Deploys a folder's due stacks, and waits for them."""
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import TypeVar
+
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks.comparison import Comparison
+from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
+from skep.cli.install.stacks.server import DeployEffects, StackServer
+from skep.cli.polling import poll
+from skep.cli.wait import Goal, PlainProgress, wait_for
+from skep.planner.stacks.delivery import awaited_first, waves
+from skep.specs.compose.folder import FolderStack
+
+T = TypeVar("T")
+
+
+def deliver_stacks(
+    client: Client,
+    stacks: Sequence[FolderStack],
+    options: StackOptions = NO_OPTIONS,
+    *,
+    told: Collection[str] = (),
+    require_lock: Callable[[], None] = lambda: None,
+) -> None:
+    """Deploy the due stacks, and wait for each. `told` are the plan's lines, which are not repeated.
+
+    A stack that fails or is blocked holds back no other. Raises one CommandError for all that were not seen to succeed.
+    In a rebuild the server orders the stacks' starts, so all are sent at once and restore together.
+    """
+    server = StackServer(client, stacks, options)
+    deploys = _Deploys(server, told)
+    found = deploys.with_retries(lambda: Comparison(server))
+    first = set() if options.is_rebuild else awaited_first(found.specs)
+    started: dict[str, Goal] = {}
+    for wave in waves(found.needs):
+        for request in wave:
+            require_lock()
+            due = [found.due[name] for name in request]
+            started |= deploys.start(due, found.required_generations(request))
+        for name in sorted(first & started.keys()):
+            deploys.finish(found.due[name], started.pop(name))
+    for name, goal in started.items():
+        deploys.finish(found.due[name], goal)
+    with deploys.noting_failure("the stacks could not be listed: "):
+        is_stale = bool(found.due) and options.pull is not Pull.ONLY
+        without_pull = replace(server, options=replace(options, pull=Pull.NO))
+        after = deploys.with_retries(lambda: Comparison(without_pull)) if is_stale else found
+        _print(note for note in after.notes() if note not in told)
+    if failures := [*deploys.failures, *found.abandoned()]:
+        raise CommandError("\n".join(failures))
+
+
+class _Deploys:
+    """Starts deploys, which the server runs in parallel, and collects their failures."""
+
+    def __init__(self, server: StackServer, told: Collection[str]) -> None:
+        self._server = server
+        self._client = server.client
+        self._timeout_s = server.options.timeout_s
+        self._told = set(told)
+        self.failures: list[str] = []
+
+    def with_retries(self, call: Callable[[], T]) -> T:
+        """Repeat a call through a change of leader, which the install itself may have caused."""
+        return next(poll(self._client, call, PlainProgress().say, deadline_s=time.monotonic() + self._timeout_s))
+
+    @contextmanager
+    def noting_failure(self, heading: str) -> Iterator[None]:
+        try:
+            yield
+        except CommandError as error:
+            self.failures.append(f"{heading}{error}")
+
+    def start(self, stacks: Sequence[FolderStack], generations: Mapping[str, int]) -> dict[str, Goal]:
+        """Send one request. Returns the goal of each stack, or nothing after a failure."""
+        changes = []
+        with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
+            changes = self.with_retries(lambda: self._server.apply(stacks, generations))
+        for goal, effects in changes:
+            lines = [] if self._server.options.is_rebuild else _untold(effects, self._told)
+            _print([f"{goal.key}: deploying generation {goal.generation}", *lines])
+        return {goal.key.removeprefix("stack/"): goal for goal, _ in changes}
+
+    def finish(self, stack: FolderStack, goal: Goal) -> None:
+        """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""
+        with self.noting_failure(""):
+            wait_for(self._client, [goal], self._timeout_s, names_domains=False)
+            self.with_retries(lambda: self._server.confirm(stack))
+
+
+def _print(lines: Iterable[str]) -> None:
+    for line in lines:
+        print(line, flush=True)
+
+
+def _untold(effects: DeployEffects, told: Collection[str]) -> list[str]:
+    """The lines of an applied deploy that its plan lacked. The rows come all together, or not at all."""
+    rows = [*effects.rows, effects.totals]
+    repeated = () if all(row in told for row in rows) else rows
+    return [line for line in effects.lines() if line not in told or line in repeated]

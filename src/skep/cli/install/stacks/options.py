@@ -1,0 +1,42 @@
+"""The choices that the plan and the deploys of a folder's stacks share."""
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from skep.cli.command_table import WAIT_S
+from skep.specs.compose.builds import ServiceBuild
+
+
+class Pull(Enum):
+    """Whether an install looks the tags of unchanged images up again."""
+
+    NO = auto()
+    TOO = auto()
+    ONLY = auto()
+    """The source deploys the stacks, so the install sends only those whose files are deployed already."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StackOptions:
+    """The flags of a command, and the facts that only the folder has.
+
+    skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
+    builds_again: the command builds after its plan, so the plan has the builds from before.
+    is_outdated: whether a build's source has changed since.
+    login_for: returns the folder's credentials for an image's registry, or "".
+    """
+
+    timeout_s: float = WAIT_S
+    adopt: bool = False
+    no_backup: bool = False
+    rollback_on_failure: bool = False
+    pull: Pull = Pull.NO
+    is_rebuild: bool = False
+    skipped: Collection[str] = ()
+    builds_again: bool = False
+    is_outdated: Callable[[ServiceBuild], bool] = lambda _: False
+    login_for: Callable[[str], str] = lambda _: ""
+
+
+NO_OPTIONS = StackOptions()

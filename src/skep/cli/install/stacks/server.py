@@ -1,0 +1,242 @@
+"""Sends the requests about a folder's stacks, and parses the responses. Only this module of the package sees JSON."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import CommandError, ServerRefusalError, is_refused_for
+from skep.cli.install.machines import WHY
+from skep.cli.install.older_servers import without_compose_key, without_new_defaults
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.output import INDENT, remark_line, remarks_of
+from skep.cli.sender import SENDER, sender_body
+from skep.cli.spec_files import FILES_TIMEOUT_S
+from skep.cli.stack_reader import located
+from skep.cli.stack_tables import plan_lines
+from skep.cli.tables import View, objects, rollback_detail, shown_state
+from skep.cli.wait import Goal, goals
+from skep.model.delivery import DeliveryView
+from skep.model.remarks import Remark, Severity
+from skep.model.risks import Road, Sender
+from skep.model.spec import WorkloadSpec
+from skep.model.volumes import backup_policies
+from skep.planner.render.service_spec import image_of
+from skep.planner.volumes.swaps import folder_volumes
+from skep.specs.compose.folder import FolderStack
+from skep.specs.stack import request_text
+from skep.specs.stack_service import workload_of
+
+_NEWER_FIELDS = (".Options.Domains", ".Options.Hidden", "newRepositories")
+"""The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
+
+
+class OlderServerError(CommandError):
+    """The server cannot plan these stacks until it is upgraded."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeployedStack:
+    """A stack as the server has it.
+
+    reasons: those of its conditions. trouble: its state, unless it is ready.
+    undone: describes skep's rollback of its last deploy, if there was one.
+    services: their full names, by their names in the file.
+    """
+
+    generation: int
+    reasons: frozenset[str]
+    trouble: str
+    undone: str
+    services: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class ServerObjects:
+    """The server's stacks and deliveries by name, its workloads outside stacks, and the stacks of other tools."""
+
+    stacks: Mapping[str, DeployedStack]
+    deliveries: Mapping[str, DeliveryView]
+    workloads: Sequence[str]
+    unmanaged: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True)
+class DeployEffects:
+    """The effects of a planned or applied deploy. `rows` and `totals` are the lines of its table.
+
+    failed_before: the services that get an image whose last release has failed.
+    has_old_defaults: an older server has made the plan, without the stack's new defaults.
+    """
+
+    rows: Sequence[str]
+    totals: str
+    remarks: Sequence[Remark]
+    may_change_image: bool
+    failed_before: Collection[str]
+    has_old_defaults: bool = False
+
+    @property
+    def is_blocked(self) -> bool:
+        return any(remark.severity is Severity.BLOCKED for remark in self.remarks)
+
+    def lines(self) -> list[str]:
+        return [*self.rows, *(INDENT + remark_line(remark) for remark in self.remarks), self.totals]
+
+
+@dataclass(frozen=True, slots=True)
+class StackServer:
+    """The server, as the stacks of one `folder` use it. Each method may raise CommandError."""
+
+    client: Client
+    folder: Sequence[FolderStack]
+    options: StackOptions
+
+    def objects(self) -> ServerObjects:
+        """Read all that the server has, except the skipped stacks."""
+        skipped = self.options.skipped
+        deliveries = {view["stack"]: _delivery(view) for view in self.client.get("/v1/deliveries")}
+        views = [view for view in objects(self.client.get("/v1/status")) if not view["removed"]]
+        stacks = (view for view in views if view["kind"] == "stack" and view["name"] not in skipped)
+        return ServerObjects(
+            stacks={view["name"]: _deployed_stack(view) for view in stacks},
+            deliveries=deliveries,
+            workloads=[view["name"] for view in views if view["kind"] == "workload" and not view["stack"]],
+            unmanaged=[view["name"] for view in self.client.get("/v1/unmanaged-stacks") if view["name"] not in skipped],
+        )
+
+    def plan(self, name: str, request: Sequence[FolderStack]) -> DeployEffects:
+        """Plan one stack. The `request` also has those that it needs, because their networks may not exist yet."""
+        body = {**self._body(request), **_logins(request, self.options.login_for)}
+        return self._plan(name, request, {**body, "cachedImages": self.options.pull is Pull.NO})
+
+    def _plan(self, name: str, request: Sequence[FolderStack], body: Mapping[str, object]) -> DeployEffects:
+        """Ask for a plan, and again without each part that an older server refuses.
+
+        A repository that the server lacks is no obstacle: the folder was seen to have it, and the servers get it first.
+        """
+        try:
+            plans = self._send("/v1/plan", request, body)
+        except CommandError as error:
+            if is_refused_for(error, SENDER) and SENDER in body:
+                return self._plan(name, request, {key: value for key, value in body.items() if key != SENDER})
+            if is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
+                return self._plan(name, [*map(without_compose_key, request)], body)
+            if is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in body:
+                return self._plan(name, request, {**body, "newRepositories": _repositories_of(request)})
+            if is_refused_for(error, "Defaults") and any(stack.spec.contents.defaults.name for stack in request):
+                return replace(self._plan(name, [*map(without_new_defaults, request)], body), has_old_defaults=True)
+            if any(is_refused_for(error, field) for field in _NEWER_FIELDS):
+                raise OlderServerError(str(error)) from error
+            raise
+        return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+
+    def apply(self, request: Sequence[FolderStack], generations: Mapping[str, int]) -> list[tuple[Goal, DeployEffects]]:
+        """Deliver these stacks, unless one has left its entry in `generations`. The deploys go on afterwards."""
+        body = {**self._body(request), "why": WHY, "marks": {stack.spec.name: stack.mark for stack in request}}
+        if generations:
+            body["ifGenerations"] = [{"key": f"stack/{name}", "generation": at} for name, at in generations.items()]
+        changes = self._send("/v1/apply", request, body)
+        return [*zip(goals(changes), map(_effects, changes), strict=True)]
+
+    def confirm(self, stack: FolderStack) -> None:
+        """Record that the stack's deploy was seen to succeed."""
+        self.client.post(f"/v1/deliveries/{quoted(stack.spec.name)}/confirm", {"mark": stack.mark})
+
+    def _body(self, request: Sequence[FolderStack]) -> dict[str, object]:
+        """The options of a request. The rare ones are left out unless they are set, since older servers refuse them."""
+        options = self.options
+        rare = {"noBackup": options.no_backup, "resolve": options.pull is not Pull.NO}
+        chosen = {name: True for name, is_set in rare.items() if is_set}
+        return {"adopt": options.adopt, **chosen, SENDER: sender_body(self._sender(request))}
+
+    def _sender(self, request: Sequence[FolderStack]) -> Sender:
+        options = self.options
+        if options.is_rebuild:
+            return Sender(Road.RECOVERY)
+        if options.pull is Pull.ONLY:  # the folder may be behind the source
+            return Sender(Road.INSTALL)
+        folder = folder_volumes({stack.spec.name: _workloads(stack) for stack in self.folder}, unread=options.skipped)
+        builds = [] if options.builds_again else [build for stack in request for build in stack.stack.builds]
+        outdated = (f"{build.stack}_{build.service}" for build in builds if options.is_outdated(build))
+        return Sender(Road.INSTALL, folder, tuple(outdated))
+
+    def _send(self, route: str, stacks: Sequence[FolderStack], body: Mapping[str, object]) -> Any:
+        """Post the stacks to `route`. The server's faults are raised with their files and lines."""
+        if self.options.rollback_on_failure:
+            stacks = [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
+        try:
+            return self.client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
+        except ServerRefusalError as refusal:
+            if not refusal.faults:
+                raise
+            raise CommandError(located(refusal, {stack.file: stack.stack for stack in stacks})) from refusal
+
+
+# --- Requests
+
+
+def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
+    """The stacks, as a request has them."""
+    return [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
+
+
+def _logins(stacks: Sequence[FolderStack], login_for: Callable[[str], str]) -> dict[str, object]:
+    """The part of a plan's request with the folder's logins. The servers get new ones only after the plan."""
+    logins = {}
+    for stack in stacks:
+        images = (image_of(service.body) for service in stack.spec.contents.services)
+        if found := {image: login for image in images if (login := login_for(image))}:
+            logins[stack.spec.name] = found
+    return {"registryAuth": logins} if logins else {}
+
+
+def _repositories_of(stacks: Sequence[FolderStack]) -> list[str]:
+    """The repositories that the stacks' backup policies name."""
+    workloads = [workload for stack in stacks for workload in _workloads(stack)]
+    of_volumes = {policy.to for policy in backup_policies(workloads).values()}
+    of_stacks = {policy.to for stack in stacks if (policy := stack.spec.contents.backup)}
+    return sorted(of_volumes | of_stacks)
+
+
+def _workloads(stack: FolderStack) -> list[WorkloadSpec]:
+    return [workload_of(service, stack.spec.name, "") for service in stack.spec.contents.services]
+
+
+# --- Responses
+
+
+def _delivery(view: View) -> DeliveryView:
+    known = (view[name] for name in ("stack", "mark", "confirmed", "replaced", "restored"))
+    return replace(DeliveryView(*known), hosts=tuple(view.get("hosts", ())), rolled_back=view.get("rolledBack", False))
+
+
+def _deployed_stack(view: View) -> DeployedStack:
+    state = shown_state(view)
+    return DeployedStack(
+        generation=view["generation"],
+        reasons=frozenset(condition["reason"] for condition in view["conditions"]),
+        trouble="" if state.word == "Ready" else ": ".join(filter(None, (state.word, state.detail))),
+        undone=rollback_detail(view),
+        services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
+    )
+
+
+def _effects(result: View) -> DeployEffects:
+    """Parse a plan or a change. The rows of orphans are left out: they name --prune, which an install lacks."""
+    plan = result["stack"]
+    services = [service for service in plan["services"] if service["change"] != "orphaned"]
+    *rows, totals = plan_lines({**plan, "services": services, "remarks": ()})
+    return DeployEffects(
+        rows,
+        totals,
+        remarks=(*remarks_of(plan), *remarks_of(result)),
+        may_change_image=plan["unreachable"] or any(map(_has_new_image, services)),
+        failed_before={service["name"] for service in services if service.get("failedIn")},
+    )
+
+
+def _has_new_image(service: View) -> bool:
+    """Whether a service's plan has another image. A completed job that runs again is `created`."""
+    return service["change"] == "created" or any(field.get("fileKey") == "image" for field in service["fields"])

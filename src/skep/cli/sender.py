@@ -1,0 +1,33 @@
+"""Tells the server by which road a stack comes, and what the installation's folder holds beside it."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from skep.cli.errors import ServerRefusalError, is_refused_for
+from skep.model.folder import STACKS
+from skep.model.risks import FolderVolumes, Road, Sender
+
+SENDER = "sender"
+"""The field of a request. Servers before 0.6 refuse it."""
+
+
+def sender_body(sender: Sender) -> dict[str, object]:
+    """The value of that field."""
+    folder = asdict(sender.folder) if sender.folder else None
+    return {"road": sender.road.value, "folder": folder, "outdatedBuilds": sender.outdated_builds}
+
+
+def post_by_hand(post: Callable[[Mapping[str, Any]], Any], body: Mapping[str, Any], root: Path | None) -> Any:
+    """Send a deploy by hand, or its plan. With the `root` of an installation, the server can warn of a rename."""
+    if root is None:
+        return post(body)
+    names = sorted({file.parent.name for file in (root / STACKS).glob("*/*")})
+    sender = Sender(Road.BY_HAND, FolderVolumes(unread=tuple(names)))
+    try:
+        return post({**body, SENDER: sender_body(sender)})
+    except ServerRefusalError as refusal:
+        if not is_refused_for(refusal, SENDER):
+            raise
+    return post(body)

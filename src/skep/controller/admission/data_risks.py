@@ -1,0 +1,154 @@
+"""Reads the facts about the three risks to data: empty volumes, database versions, and anonymous volumes."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.controller.admission.volume_checks import READ_S, DataRequest
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.observations import Observations
+from skep.controller.node_facts.mounts import RealMounts, may_have_data
+from skep.controller.repository.revisions import stopped_by
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.volume_pins import Pins
+from skep.model.engine import Node
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
+from skep.model.remarks import Remark
+from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.volumes import Pin, VolumeSwap, VolumeUse
+from skep.planner.backups.database_files import database_of, database_volumes
+from skep.planner.backups.database_upgrades import DeployedDatabase, version_risks
+from skep.planner.stacks.risks import Acceptance, judge_risks
+from skep.planner.volumes.real_mounts import file_risks
+from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
+from skep.specs.canonical import to_json
+
+
+@dataclass(frozen=True, slots=True)
+class DataRisks:
+    """Finds risks to data, whatever the road of a change. It asks the nodes only once the specs show a risk."""
+
+    catalog: SpecCatalog
+    observations: Observations
+    clusters: ClusterRegistry
+    pins: Pins
+    mounts: RealMounts
+
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
+        """The risks of the requests that change a single workload, which is always done by hand."""
+        changed = defaultdict[str, list[WorkloadSpec]](list)
+        for spec in (request.workloads[0] for request in requests if request.key.kind is Kind.WORKLOAD):
+            stored = await self.catalog.get(spec.key)
+            cluster = self.observations.made_in(spec.key)
+            if stored and cluster and stored.spec != to_json(spec):
+                changed[cluster].append(spec)
+        notes = {}
+        for cluster, specs in changed.items():
+            report = await self.mounts.for_request(cluster, {spec.name for spec in specs}, wanted=may_have_data)
+            for spec in specs:
+                risks = [*file_risks(report, spec, is_replaced=False), *await self.versions(cluster, [spec], {})]
+                notes[spec.key] = judge_risks(spec.name, risks, Acceptance(Road.BY_HAND)).remarks
+        return notes
+
+    # --- Empty volumes
+
+    async def swaps(
+        self, cluster: str, folder: FolderVolumes, earlier: Iterable[VolumeUse] = (), saved: Collection[str] = ()
+    ) -> dict[RiskKind, VolumeSwap]:
+        """The swaps that a deploy of the whole folder would make.
+
+        earlier: uses that no stored stack has, such as those of services to adopt.
+        saved: volumes that have backups, even if they have no policy now.
+        """
+        if not folder.uses:
+            return {}
+        specs = await self.pins.declared(cluster)
+        pins = await self.pins.stored(cluster)
+        mounted = {mount.source for spec in specs for mount in spec.mounts}
+        added = [use for use in folder.uses if use.volume not in mounted and use.volume not in pins]
+        if not added:
+            return {}
+        before = [*await self.stored_uses(cluster), *earlier]
+        added = [use for use in added if all(use.volume != old.volume for old in before)]
+        left = left_uses(before, folder, added)
+        unused = pins.keys() - mounted - {*folder.mounted} - {use.volume for use in left}
+        if not (added and (left or unused_namesakes(added, unused))):
+            return {}
+        exists = await self._existence(cluster, {use.volume for use in (*added, *left)}, pins)
+        stacks = await self.catalog.list(Kind.STACK)
+        facts = SwapFacts(
+            dropped=[use for use in left if exists[use.volume] is not False or use.volume in saved],
+            added=[use for use in added if not exists[use.volume]],
+            unused=unused,
+            backed_up={*await self.pins.policies(cluster, specs), *saved},
+            foreign={stack.key.name for stack in stacks if stack.delivery is None} - {*folder.stacks},
+        )
+        return find_swaps(facts)
+
+    async def stored_uses(self, cluster: str) -> list[VolumeUse]:
+        """The places where the cluster's stacks keep data, according to their newest files."""
+        stacks = (stack for stack in await self.catalog.list(Kind.STACK) if not (stack.removed or stack.fault))
+        local = (stack for stack in stacks if stack_of(stack.spec).cluster in ("", cluster))
+        return volume_uses(spec for stack in local for spec in wanted_workloads(stack.spec, cluster).values())
+
+    async def _existence(
+        self, cluster: str, volumes: Collection[str], pins: Mapping[str, Pin]
+    ) -> dict[str, bool | None]:
+        """Whether each volume exists, or None if a node that may have it has not answered.
+
+        A pin is no proof, because it is made before the first container.
+        """
+        nodes = await self._nodes(cluster)
+        answers = await asyncio.gather(*(self.pins.look_for(cluster, volume, nodes) for volume in volumes))
+        found: dict[str, bool | None] = {}
+        for volume, seen in zip(volumes, answers, strict=True):
+            pin = pins.get(volume)
+            homes = {pin.node_id} if pin and pin.labelled else {node.id for node in nodes}
+            is_known = seen.has or (homes and homes <= seen.lacks)
+            found[volume] = bool(seen.has) if is_known else None
+        return found
+
+    async def _nodes(self, cluster: str) -> Sequence[Node]:
+        """The cluster's nodes. Empty for plain Engines, and for a Swarm that does not respond."""
+        try:
+            async with asyncio.timeout(READ_S):
+                return await (await self.clusters.manager(cluster)).nodes()
+        except (NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError, TimeoutError):
+            return ()
+
+    # --- Databases
+
+    async def versions(
+        self,
+        cluster: str,
+        wanted: Sequence[WorkloadSpec],
+        live: Mapping[str, str],
+        unmanaged: Sequence[WorkloadSpec] = (),
+    ) -> list[Risk]:
+        """The risks of the `wanted` databases that cannot read their files. `live` has the services' images, by name.
+
+        A database is known by its volume, since its service may get another name in the same change.
+        """
+        volumes = sorted({volume for spec in wanted for volume in database_volumes(spec)})
+        before = [*await self.pins.declared(cluster), *unmanaged] if volumes else []
+        risks: list[Risk] = []
+        for volume in volumes:
+            new = database_of(volume, wanted)
+            assert new is not None
+            old = database_of(volume, (spec for spec in before if spec.name == new.name)) or database_of(volume, before)
+            if old is None:
+                continue
+            record = await self.observations.record(old.key)
+            document = await self.catalog.get(new.key)
+            database = DeployedDatabase(
+                old,
+                live_image=live.get(old.name, ""),
+                proven_image=old.image if old in unmanaged else record.settled_image_spec,
+                is_stopped=bool(document and stopped_by(document)),
+            )
+            risks += version_risks(volume, database, new)
+        return risks

@@ -1,0 +1,126 @@
+"""Finds the risks of a stack's deploy. Every road comes here, and `planner/stacks/risks.py` has their rules."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.admission.data_risks import DataRisks
+from skep.controller.node_facts.mounts import may_have_data
+from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.stacks.failed_images import failed_image_risks
+from skep.controller.stacks.preview import ServicePreview
+from skep.controller.stacks.survey import StackSurvey
+from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.doctor import AnonymousMount
+from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.spec import StackSpec
+from skep.model.views import ApplyOptions
+from skep.planner.backups.database_files import live_images
+from skep.planner.render.service_spec import UID_LABEL
+from skep.planner.stacks.compose_rules import rules_text
+from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
+from skep.planner.volumes.real_mounts import LiveContainer, file_risks
+from skep.planner.volumes.swaps import folder_volumes, part_of, swap_risk, swapped_stacks, volume_uses
+from skep.specs.canonical import to_json
+
+
+@dataclass(frozen=True, slots=True)
+class StackRisks:
+    """Judges the deploy that a survey describes. It changes nothing."""
+
+    data: DataRisks
+    services: ServicePreview
+
+    async def judge(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
+        """Judge all risks of an admitted stack."""
+        risks = [*await self._of_specs(survey, options), *await self._of_containers(survey, options)]
+        return judge_risks(survey.spec.name, risks, _acceptance(survey, options))
+
+    async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
+        """Judge the risks that need no look into containers. This suits a stack with errors, and an urgent rollback."""
+        return judge_risks(survey.spec.name, await self._of_specs(survey, options), _acceptance(survey, options))
+
+    async def _of_specs(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
+        live = live_images(survey.services.values())
+        outdated = options.sender.outdated_builds if options.sender else ()
+        risks = [
+            *await self._of_volumes(survey, options),
+            *await self.data.versions(survey.cluster.name, survey.workloads, live, survey.unmanaged()),
+            *failed_image_risks(survey.spec, survey.before, outdated),
+        ]
+        if survey.rollback is None and survey.changes_rules():
+            risks.append(Risk(RiskKind.COMPOSE_RULES, rules_text(survey.spec, options.road_of(survey.spec.name))))
+        return risks
+
+    async def _of_volumes(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
+        """The risks of changed mounts. A volume that a changed path leaves is not named again as a swap."""
+        paths = survey.path_changes()
+        if survey.rollback:
+            return [replace(change, remedy="A rollback moves no data").risk for change in paths]
+        risks = [change.risk for change in paths]
+        if survey.cluster.kind in CONTAINER_CLUSTERS:
+            return risks
+        folder = _folder(survey, options)
+        # A service that has left the file may still run on its volume when it returns.
+        names = {spec.name for spec in survey.workloads}
+        running = [*(spec for spec in survey.deployed() if spec.name in names), *survey.unmanaged()]
+        swaps = await self.data.swaps(survey.cluster.name, folder, volume_uses(running))
+        lacking = {stack.name for stack in survey.other_stacks} - {*folder.stacks}
+        for kind, swap in swaps.items():
+            own = part_of(swap, survey.spec.name) if kind is RiskKind.VOLUME_REPLACED else swap
+            is_told = {use.volume for use in own.dropped} <= {change.volume for change in paths}
+            if survey.spec.name in swapped_stacks(own) and not is_told:
+                risks.append(swap_risk(kind, own, lacking))
+        return risks
+
+    async def _of_containers(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
+        """The risks of files in anonymous volumes.
+
+        A look may need a job. So a user waits only for the services that may change, and only for a limited time.
+        """
+        mounts = self.data.mounts
+        changed = {*_changed_services(survey)}
+        is_push = options.road_of(survey.spec.name) is Road.PUSH
+        is_thorough = is_push or options.resolve or mounts.has_found_files
+        names = {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services} | changed
+        look = mounts.look if is_push else mounts.for_request
+
+        def is_wanted(container: LiveContainer, known: Sequence[AnonymousMount] | None) -> bool:
+            return may_have_data(container, known) if container.service.name in changed else container.has_data
+
+        report = await look(survey.cluster.name, names, wanted=is_wanted)
+        has_files = any(files.container.has_data for files in report.files)
+        replaced = await self._replaced(survey, options) if has_files else set()
+        affected = (spec for spec in survey.workloads if spec.name in changed | replaced)
+        return [risk for spec in affected for risk in file_risks(report, spec, is_replaced=spec.name in replaced)]
+
+    async def _replaced(self, survey: StackSurvey, options: ApplyOptions) -> set[str]:
+        """The services that lose a container in the deploy."""
+        preview = replace(self.services, images=replace(self.services.images, options=options, failed={}))
+        plans = await preview.plan(survey, resolve=options.resolve or survey.spec.resolve_image == "always")
+        counts = {spec.name: spec.count for spec in survey.workloads if spec.mode == "replicated"}
+        return {plan.name for plan in plans if plan.restarts or counts.get(plan.name, plan.replicas) < plan.replicas}
+
+
+def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:
+    road = Road.RECOVERY if survey.rollback else options.road_of(survey.spec.name)
+    return Acceptance(road, adopts=bool(survey.unmanaged()), pulls=options.resolve, skips_backup=options.no_backup)
+
+
+def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:
+    """The sender's folder, with the stacks of the request. Without a folder, all other stacks stay as they are."""
+    folder = options.sender.folder if options.sender else None
+    if folder and survey.spec.name in folder.stacks:
+        return folder
+    beside = {spec.name: workloads_of(spec, "") for spec in survey.neighbours if isinstance(spec, StackSpec)}
+    others = [*folder.stacks, *folder.unread] if folder else [stack.name for stack in survey.other_stacks]
+    return folder_volumes({**beside, survey.spec.name: survey.workloads}, unread=others)
+
+
+def _changed_services(survey: StackSurvey) -> Iterator[str]:
+    """The existing services that get another spec, or that another tool has deployed."""
+    for spec in survey.workloads:
+        own = survey.own_workload(spec.name)
+        live = survey.services.get(spec.name)
+        is_foreign = live and (own is None or live.labels.get(UID_LABEL) != own.uid)
+        if is_foreign or (own and own.spec != to_json(spec)):
+            yield spec.name

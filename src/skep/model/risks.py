@@ -1,0 +1,85 @@
+"""The risks of a deploy, and the roads by which a deploy arrives. `planner/stacks/risks.py` weighs them."""
+
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+
+from skep.model.volumes import VolumeUse
+
+
+class Road(StrEnum):
+    """The way in which a stack reaches the server."""
+
+    INSTALL = "install"
+    PUSH = "push"
+    BY_HAND = "by-hand"
+    """`skep stack deploy`, `skep apply` or the web page."""
+    RECOVERY = "recovery"
+    """A rebuild or a rollback."""
+
+
+class RiskKind(Enum):
+    """The harm that a deploy may do."""
+
+    VOLUME_REPLACED = auto()
+    """A volume with data gives way to an empty one."""
+    BACKED_UP_VOLUME_DROPPED = auto()
+    """A backed-up volume goes out of use, and an empty one starts in another place."""
+    VOLUME_UNUSED = auto()
+    """A volume starts empty while another is unused, and nothing shows that it takes that one's place."""
+    PATH_CHANGED = auto()
+    """A `./path` loses its volume, or hides other content."""
+    DATABASE_VERSION = auto()
+    """A database gets a major version that cannot read its files."""
+    IDLE_DATABASE_VERSION = auto()
+    """The same for a database that is stopped, has never come up, or is disposable."""
+    ANONYMOUS_FILES_LOST = auto()
+    """A service with a named volume loses the files in an anonymous one."""
+    ANONYMOUS_FILES = auto()
+    """A service has other such files: they are probably a cache, or the deploy keeps their container."""
+    ANONYMOUS_FILES_UNCHECKED = auto()
+    COMPOSE_RULES = auto()
+    """`x-skep.compose` is added to running services, or removed."""
+    FAILED_IMAGE = auto()
+    """An image returns whose last release has failed."""
+    OUTDATED_FAILED_BUILD = auto()
+    """That image is a build whose source has changed since. The change is probably its fix."""
+
+
+@dataclass(frozen=True, slots=True)
+class Risk:
+    """A risk of one deploy. `text` says what would happen, and how to avoid that.
+
+    path: its place in the stack's file, if it has one.
+    accepted_by: the stacks whose deploys by hand accept it, if that is not just the deployed one.
+    """
+
+    kind: RiskKind
+    text: str
+    path: str = ""
+    accepted_by: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class FolderVolumes:
+    """The volumes that an installation's folder wants. Only the whole folder shows that a stack was renamed.
+
+    stacks: the stacks that were read. They keep data in the `uses`, and `mounted` has all of their volumes.
+    unread: further stacks, which count as staying as they are.
+    """
+
+    stacks: tuple[str, ...] = ()
+    uses: tuple[VolumeUse, ...] = ()
+    mounted: tuple[str, ...] = ()
+    unread: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Sender:
+    """The road of a request, and the facts that only its sender knows. The server decides what follows from them.
+
+    outdated_builds: the full names of the services whose source has changed since their build.
+    """
+
+    road: Road = Road.BY_HAND
+    folder: FolderVolumes | None = None
+    outdated_builds: tuple[str, ...] = ()

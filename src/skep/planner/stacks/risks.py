@@ -1,0 +1,84 @@
+"""The one table that says whether a risk blocks a deploy, is a warning, or is a note.
+
+An install with `--yes` and a push have no reader, so a likely loss of data blocks them. A deploy by hand only warns,
+and is thus the way to accept a risk. Nothing stores that consent: once the change is deployed, it is no risk any more.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from skep.model.errors import Fault
+from skep.model.folder import STACKS
+from skep.model.remarks import Remark, Severity
+from skep.model.risks import Risk, RiskKind, Road
+
+_BLOCK = Severity.BLOCKED
+_WARN = Severity.WARNING
+_NOTE = Severity.NOTE
+
+_COLUMNS = (Road.INSTALL, Road.PUSH, Road.BY_HAND, Road.RECOVERY)
+_TABLE: Mapping[RiskKind, tuple[Severity, Severity, Severity, Severity]] = {
+    RiskKind.VOLUME_REPLACED:           (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.BACKED_UP_VOLUME_DROPPED:  (_WARN,  _BLOCK, _WARN, _WARN),
+    RiskKind.VOLUME_UNUSED:             (_WARN,  _WARN,  _WARN, _WARN),
+    RiskKind.PATH_CHANGED:              (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.DATABASE_VERSION:          (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.IDLE_DATABASE_VERSION:     (_WARN,  _WARN,  _WARN, _WARN),
+    RiskKind.ANONYMOUS_FILES_LOST:      (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.ANONYMOUS_FILES:           (_NOTE,  _NOTE,  _NOTE, _NOTE),
+    RiskKind.ANONYMOUS_FILES_UNCHECKED: (_WARN,  _WARN,  _NOTE, _NOTE),
+    RiskKind.COMPOSE_RULES:             (_WARN,  _BLOCK, _WARN, _WARN),
+    RiskKind.FAILED_IMAGE:              (_WARN,  _WARN,  _WARN, _WARN),
+    RiskKind.OUTDATED_FAILED_BUILD:     (_BLOCK, _BLOCK, _WARN, _WARN),
+}  # fmt: skip
+
+
+def severity_of(kind: RiskKind, road: Road) -> Severity:
+    """Look a risk up in the table."""
+    return _TABLE[kind][_COLUMNS.index(road)]
+
+
+@dataclass(frozen=True, slots=True)
+class Acceptance:
+    """The deploy by hand that does what an install or a push was asked to do."""
+
+    road: Road
+    adopts: bool = False
+    pulls: bool = False
+    skips_backup: bool = False
+
+    def advice(self, stacks: Iterable[str]) -> str:
+        """The sentence with the commands for these stacks, without its full stop."""
+        commands = " and ".join(f"`{self._command(stack)}`" for stack in stacks)
+        sync = " in a checkout of this commit, and then `skep source sync`" if self.road is Road.PUSH else ""
+        return f"If the change is meant, run {commands}{sync}"
+
+    def _command(self, stack: str) -> str:
+        flags = ["--resolve-image", "always" if self.pulls else "changed", "--wait"]
+        if self.adopts:
+            flags.append("--adopt")
+        if self.skips_backup:
+            flags.append("--no-backup")
+        return f"skep stack deploy -c {STACKS}/{stack} {stack} {' '.join(flags)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Judgement:
+    """The risks of a deploy on its road. A plan shows the `remarks`, and an apply is refused with the `blocks`."""
+
+    remarks: tuple[Remark, ...] = ()
+    blocks: tuple[Fault, ...] = ()
+
+
+def judge_risks(stack: str, risks: Iterable[Risk], acceptance: Acceptance) -> Judgement:
+    """Give each risk its severity on the road of the `acceptance`. A block also says how to accept it."""
+    remarks = []
+    blocks = []
+    for risk in dict.fromkeys(risks):
+        severity = severity_of(risk.kind, acceptance.road)
+        text = risk.text
+        if severity is Severity.BLOCKED:
+            text = f"{text}. {acceptance.advice(risk.accepted_by or [stack])}"
+            blocks.append(Fault(f"the deploy is blocked, because {text}", risk.path))
+        remarks.append(Remark(text, severity))
+    return Judgement(tuple(remarks), tuple(blocks))

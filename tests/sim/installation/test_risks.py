@@ -1,0 +1,225 @@
+"""The same edits by an install, a push and `stack deploy`: which are blocked, and how a user gets past a block."""
+
+import re
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import pytest
+
+from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.model.engine import Volume
+from skep.model.risks import Road
+from tests.fakes.restic import REPOSITORY
+from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
+from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
+from tests.sim.source.followed import BOB
+from tests.sim.stack_files import SHOP
+
+ROADS = (Road.INSTALL, Road.PUSH, Road.BY_HAND)
+BACKED_UP = {"backup": {"to": REPOSITORY.name}}
+COMPOSE = {"compose": True}
+PGDATA = "data:/var/lib/postgresql/data"
+
+
+def stack(
+    mount: str = "", image: str = "web:1", *, name: str = "shop", service: str = "web", top: Any = None, **keys: Any
+) -> Stacks:
+    """A stack with one service. `top` is the file's `x-skep`, and `keys` are those of the service."""
+    body = {"image": image, "volumes": [mount] if mount else [], **keys}
+    volumes = {"data": {}, "files": {}, "cache": {"x-skep": {"disposable": True}}, "same": {"name": "shop_data"}}
+    return {name: {"services": {service: body}, "volumes": volumes, **({"x-skep": top} if top else {})}}
+
+
+def with_reader(stacks: Stacks) -> Stacks:
+    file = stacks["shop"]
+    return {"shop": {**file, "services": {**file["services"], "copy": {"image": "web:1", "volumes": ["data:/in:ro"]}}}}
+
+
+@dataclass(frozen=True)
+class Edit:
+    """`outcomes` has a word for each of the ROADS. `risk` is a part of the block or the warning."""
+
+    before: Stacks
+    after: Stacks
+    outcomes: str = "blocks blocks warns"
+    risk: str = "would start empty"
+
+
+DATA = stack("data:/data")
+RENAMED = stack("files:/data")
+ON_16 = stack(PGDATA, "postgres:16")
+ON_17 = stack(PGDATA, "postgres:17")
+UNREADABLE = "PostgreSQL 17 cannot read the files of 16"
+PASSES = "passes passes passes"
+
+MATRIX = {
+    "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
+    "major version": Edit(ON_16, ON_17, risk=UNREADABLE),
+    "backed-up key": Edit(stack("data:/data", top=BACKED_UP), stack("files:/data", top=BACKED_UP)),
+    "key": Edit(DATA, RENAMED),
+    "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
+    "path": Edit(stack("./a:/data", top=COMPOSE), stack("./b:/data", top=COMPOSE), risk="shop_path.a"),
+    "compose": Edit(stack(), stack(top=COMPOSE), "warns blocks warns", "adding x-skep.compose"),
+}
+VARIANTS = {
+    "folder": Edit(DATA, stack("data:/data", name="store")),
+    "key and service": Edit(DATA, stack("files:/data", service="app")),
+    "key and target": Edit(DATA, stack("files:/files")),
+    "key beside a reader": Edit(with_reader(DATA), with_reader(RENAMED)),
+    "key of replicas": Edit(stack("data:/data", deploy={"replicas": 2}), stack("files:/data", deploy={"replicas": 2})),
+    "key with its name": Edit(DATA, stack("same:/data"), PASSES),
+    "disposable": Edit(stack("cache:/data"), RENAMED, PASSES),
+    "never used": Edit(stack("data:/data", deploy={"replicas": 0}), RENAMED, PASSES),
+    "copied folder": Edit(DATA, {**DATA, **stack("data:/data", name="store")}, PASSES),
+    "unrelated": Edit(DATA, stack("files:/files", service="app"), "warns warns warns"),
+    "backed-up unrelated": Edit(
+        stack("data:/data", top=BACKED_UP), stack("files:/files", service="app", top=BACKED_UP), "warns blocks warns"
+    ),
+    "cache": Edit(stack("", WITH_FILES), stack(), PASSES, "loses the files"),
+}
+EDITS = MATRIX | VARIANTS
+
+
+def warnings(told: str, risk: str) -> list[str]:
+    return re.findall(rf"[Ww]arning: .*{re.escape(risk)}", told)
+
+
+@pytest.mark.parametrize("road", ROADS)
+@pytest.mark.parametrize("name", [*MATRIX, *(pytest.param(name, marks=pytest.mark.slow) for name in VARIANTS)])
+def test_the_matrix(roads: Roads, name: str, road: Road) -> None:
+    edit = EDITS[name]
+    outcome = edit.outcomes.split()[ROADS.index(road)]
+    roads.start(road, {**edit.before, **stack(name="wiki")})
+    after = {**edit.after, **stack("", "web:2", name="wiki")}
+    result = roads.send(road, after)
+    assert result.has_succeeded == (outcome in ("warns", "passes")), result.told
+    if result.has_succeeded:
+        assert len(warnings(result.told, edit.risk)) == (outcome == "warns"), result.told
+        return
+
+    assert edit.risk in result.told
+    assert roads.site.images()["wiki_web"] == "web:2"
+    assert not roads.send(road, after).has_succeeded
+    assert roads.laptop.get("/v1/stacks/shop")["generation"] == 1
+    assert "store_web" not in roads.site.images()
+
+    accepted = roads.accept(result)
+    assert len(warnings(accepted, edit.risk)) == 1, accepted
+    result = roads.send(road, after)
+    assert result.has_succeeded, result.told
+
+
+@pytest.mark.parametrize("road", [Road.INSTALL, pytest.param(Road.PUSH, marks=pytest.mark.slow)])
+def test_a_stopped_database_may_get_another_version(roads: Roads, road: Road) -> None:
+    roads.start(road, ON_16)
+    roads.command("stop")
+    result = roads.send(road, ON_17)
+    assert result.has_succeeded, result.told
+    assert warnings(result.told, UNREADABLE)
+    roads.command("start")
+    assert roads.send(road, stack(PGDATA, "postgres:17", user="1")).has_succeeded
+    assert "16 cannot read the files of 17" in roads.send(road, ON_16).told
+    assert roads.site.images() == {"web": "postgres:17"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("history", ["new", "accepted", "stopped"])
+def test_the_way_back_from_a_version_that_never_came_up_is_free(roads: Roads, history: str) -> None:
+    roads.site.world.mark_bad("postgres:17")
+    if history != "new":
+        roads.start(Road.INSTALL, ON_16)
+    if history == "stopped":
+        roads.command("stop")
+    roads.send(Road.BY_HAND, ON_17)
+    if history == "stopped":
+        roads.command("start")
+    result = roads.send(Road.INSTALL, ON_16)
+    assert result.has_succeeded, result.told
+
+
+def test_a_rebuild_and_a_rollback_are_never_blocked(roads: Roads) -> None:
+    roads.start(Road.INSTALL, ON_16)
+    roads.write(ON_17)
+    assert roads.laptop.plan().startswith("stack/shop: blocked")
+    deliver_stacks(roads.laptop, roads.laptop.read(), StackOptions(is_rebuild=True))
+    assert roads.site.images() == {"web": "postgres:17"}
+    roads.command("rollback")
+    assert roads.site.images() == {"web": "postgres:16"}
+    assert "skep stack deploy" not in roads.laptop.plan()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("road", ROADS[:2])
+def test_a_new_stack_after_a_removal_is_only_warned(roads: Roads, road: Road) -> None:
+    roads.start(road, DATA)
+    roads.laptop.run(roads.site.core.commands.delete(SHOP, BOB))
+    roads.laptop.run(roads.site.sleep(60))
+    result = roads.send(road, stack("data:/data", name="store"))
+    assert result.has_succeeded, result.told
+    assert warnings(result.told, "`name: shop_data`")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("road", ROADS[:2])
+def test_a_volume_that_a_user_has_filled_is_not_empty(roads: Roads, road: Road) -> None:
+    roads.start(road, DATA)
+    [node] = roads.site.swarm.nodes.values()
+    node.host.volumes["shop_files"] = Volume("shop_files", {}, 0.0)
+    assert roads.send(road, RENAMED).has_succeeded
+
+
+@pytest.mark.slow
+def test_a_service_cannot_leave_the_file_and_return_on_an_empty_volume(roads: Roads) -> None:
+    roads.start(Road.INSTALL, DATA)
+    roads.start(Road.INSTALL, stack(service="app"))
+    assert "blocked, because shop_files would start empty" in roads.send(Road.INSTALL, RENAMED).told
+
+
+def test_a_renamed_stack_hears_of_its_data_before_its_clashes(roads: Roads) -> None:
+    roads.start(Road.INSTALL, stack("data:/data", ports=["80:80"]))
+    result = roads.send(Road.INSTALL, stack("data:/data", name="store", ports=["80:80"]))
+    assert re.search(r"(?s)`name: shop_data`.*`skep stack rm shop`.*port 80", result.told), result.told
+
+
+@pytest.mark.slow
+def test_a_service_that_moves_to_another_stack_blocks_both(roads: Roads) -> None:
+    roads.start(Road.INSTALL, DATA)
+    tasks = roads.site.tasks()
+    moved = {**stack(), **stack("data:/data", name="store")}
+    blocked = roads.send(Road.INSTALL, moved)
+    assert roads.site.tasks() == tasks
+    roads.accept(blocked)
+    assert roads.send(Road.INSTALL, moved).has_succeeded
+
+
+@pytest.mark.slow
+def test_a_blocked_pull_names_a_command_that_pulls(roads: Roads) -> None:
+    roads.start(Road.INSTALL, stack("data:/data", WITH_FILES))
+    roads.site.build(WITH_FILES)
+    pull = partial(deliver_stacks, roads.laptop, roads.laptop.read(), StackOptions(pull=Pull.TOO))
+    with pytest.raises(CommandError, match="the deploy is blocked") as blocked:
+        pull()
+    assert warnings(roads.accept(Result(False, str(blocked.value))), "loses the files")
+    pull()
+
+
+def test_an_older_server_plans_and_an_older_install_is_blocked(roads: Roads, monkeypatch: pytest.MonkeyPatch) -> None:
+    roads.start(Road.INSTALL, ON_16)
+    post = roads.laptop.post
+
+    def post_without_sender(route: str, body: Any, *more: Any) -> Any:
+        if "sender" in body and "marks" not in body:
+            fault = {"message": "unknown field", "path": "sender", "file": "", "line": 0}
+            raise ServerRefusalError(422, {"faults": [fault]})
+        results = post(route, {key: value for key, value in body.items() if key != "sender"}, *more)
+        for result in results:
+            del result["remarks"], result["stack"]["remarks"]
+        return results
+
+    monkeypatch.setattr(roads.laptop, "post", post_without_sender)
+    blocked = roads.send(Road.INSTALL, ON_17)
+    assert warnings(roads.laptop.plan(), UNREADABLE)
+    assert warnings(roads.accept(blocked), UNREADABLE)
