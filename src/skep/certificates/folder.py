@@ -42,7 +42,7 @@ from skep.certificates.ca import (
     sign,
 )
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, did_you_mean
-from skep.system.files import lock_folder, owner
+from skep.system.files import lock_folder, owner, read_limited
 
 # --- Reading and writing files
 
@@ -57,7 +57,7 @@ Read = TypeVar("Read")
 def read_bytes(path: Path) -> bytes:
     """The contents of a file."""
     try:
-        return path.read_bytes()
+        return read_limited(path)
     except OSError as error:
         raise file_fault(path, f"can't be read: {error.strerror}{owner(str(path), error)}") from error
 

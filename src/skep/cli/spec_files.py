@@ -14,6 +14,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.model.user_text import decode
+from skep.system.files import read_limited, read_stream
 
 File = dict[str, str]
 """A file in a request: its `name` and its `text`."""
@@ -75,8 +76,8 @@ def _bytes(name: str) -> bytes:
     if name == "-":
         if sys.stdin is None:
             raise CommandError(f"can't read {STDIN}: it is closed")
-        return sys.stdin.buffer.read()
-    return Path(name).read_bytes()
+        return read_stream(sys.stdin.buffer, STDIN)
+    return read_limited(Path(name))
 
 
 # --- Stacks among the files

@@ -24,6 +24,7 @@ from skep.specs.compose.folder import OUTSIDE, recorded_builds
 from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host, StackFolder
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
+from skep.system.files import read_limited
 
 # Compose looks for its file and for its override file in different orders.
 _COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -98,7 +99,7 @@ def _defaults(file: str, home: StackFolder | None) -> Defaults:
 
 
 def _records(home: StackFolder) -> Records:
-    return recorded_builds(lambda name: (Path(home.directory).parent.parent / name).read_bytes())
+    return recorded_builds(lambda name: read_limited(Path(home.directory).parent.parent / name))
 
 
 def _entries(root: Path, path: str) -> list[str]:
@@ -214,7 +215,7 @@ def _stack_files(path: str, compose: bool) -> list[str]:
         first_override = [name for name in overrides if name in files][:1]
         return [str(files[name]) for name in (found, *first_override)]
     main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
-    candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
+    candidates = [file for file in files.values() if is_stack_file(decode(read_limited(file), "replace"))]
     if main is None and not candidates:
         raise CommandError(f"{path} contains no stack file such as stack.yml or compose.yaml")
     if main is None and len(candidates) > 1:

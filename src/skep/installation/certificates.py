@@ -20,7 +20,7 @@ from skep.model.state import Role
 from skep.model.user_text import decode
 from skep.settings.installed import REVOKED_FILE
 from skep.settings.load import TLS_FILES, read_document
-from skep.system.files import lock_folder, unreadable, write_atomically
+from skep.system.files import lock_folder, read_limited, unreadable, write_atomically
 
 CERTS: Final = "certs"
 CA_KEY: Final = f"ca-key{SUFFIX}"
@@ -60,7 +60,7 @@ def revoked_names(folder: Folder) -> frozenset[str]:
     """The names that the folder lists as revoked. Needs no key. Raises RefusedError for an unreadable list."""
     path = revoked_path(folder)
     try:
-        return names_in(decode(path.read_bytes()))
+        return names_in(decode(read_limited(path)))
     except (FileNotFoundError, NotADirectoryError):
         return frozenset()
     except OSError as error:

@@ -48,7 +48,8 @@ def _plain_content(secrets: Secrets, stack: str) -> bytes:
     if not path.exists() and f"{stack}{ENV_SECRET}" in secrets.names():
         raise RefusedError(f"{display_path(path)} is encrypted already: see `skep secret get {stack}{ENV_SECRET}`")
     try:
-        content = path.read_bytes()
+        with path.open("rb") as file:
+            content = file.read(VALUE_BYTES_MAX + 1)
     except OSError as error:
         raise RefusedError(unreadable("file", display_path(path), error)) from error
     if not 0 < len(content) <= VALUE_BYTES_MAX:

@@ -12,7 +12,7 @@ from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.specs.endpoints import SshTarget, is_address, ssh_target
 from skep.specs.parse import SourceFile
-from skep.system.files import unreadable, write_atomically
+from skep.system.files import read_limited, unreadable, write_atomically
 from skep.system.server_socket import CONFIG_NAME
 
 PUBLIC_MODE = 0o644
@@ -62,7 +62,7 @@ class Folder:
         """The text of machines.yaml. Raises InvalidError."""
         name = display_path(self.machines_path)
         try:
-            return SourceFile(name, decode(self.machines_path.read_bytes()))
+            return SourceFile(name, decode(read_limited(self.machines_path)))
         except OSError as error:
             raise InvalidError([Fault(unreadable("file", name, error))]) from error
         except UnicodeDecodeError as error:

@@ -17,6 +17,7 @@ from skep.specs.file_reader import documents_of, read_file
 from skep.specs.schema import Properties
 from skep.specs.ssh_hosts import SshProperties, address_fault
 from skep.specs.validation import RawProperties, bind, read
+from skep.system.files import read_limited
 
 
 class _Allocation(Properties):
@@ -46,7 +47,7 @@ def manager_logins(path: Path, marker: Marker) -> list[SshTarget]:
     Raises InvalidError with all faults of machines.yaml, if one of them hides the managers.
     """
     with suppress(OSError, UnicodeDecodeError, InvalidError):
-        if logins := _logins_in(decode((path / MACHINES_FILE).read_bytes()), marker.name):
+        if logins := _logins_in(decode(read_limited(path / MACHINES_FILE)), marker.name):
             return logins
     from skep.installation.folder import Folder  # noqa: PLC0415 - the readers of specs
 

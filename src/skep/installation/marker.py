@@ -15,7 +15,7 @@ from skep.model.defaults import OLD_DEFAULTS, Defaults, defaults_in
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import DEFAULTS_FORMAT, FIRST_FORMAT, FORMAT, KIND, MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
-from skep.system.files import unreadable
+from skep.system.files import read_limited, unreadable
 
 _PATTERNS = {
     "id": r"[\w-]+",
@@ -102,7 +102,7 @@ def read_marker(folder: Path) -> Marker | None:
     if not has_marker:
         return None
     try:
-        text = decode(path.read_bytes(), "replace")
+        text = decode(read_limited(path), "replace")
         fields = json.loads(text)
     except OSError as error:
         if has_machines:

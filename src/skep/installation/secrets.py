@@ -13,7 +13,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, 
 from skep.model.folder import ENV_SECRET, ENV_SECRET_FORMAT, STORE_KEY, SUFFIX
 from skep.model.user_text import decode
 from skep.source.age_key import KEY_PATTERN, AgeKey
-from skep.system.files import lock_folder, unreadable, write_atomically
+from skep.system.files import lock_folder, read_limited, unreadable, write_atomically
 
 STORE_KEY_BYTES = 32
 
@@ -102,7 +102,7 @@ class Secrets:
     def decrypt(self, path: Path) -> bytes:
         """The content of any age file, also an armored one. Raises RefusedError."""
         try:
-            return self.key.decrypt(path.read_bytes(), display_path(path))
+            return self.key.decrypt(read_limited(path), display_path(path))
         except OSError as error:
             raise RefusedError(unreadable("secret", display_path(path), error)) from error
 
@@ -143,7 +143,7 @@ class Secrets:
 
     def _keep(self, name: str) -> Path:
         """Copy the secret's file to the next number in `previous/NAME/`, and return the copy's path."""
-        content = self._existing(name).read_bytes()
+        content = read_limited(self._existing(name))
         earlier = previous_files(self.folder, name)
         number = int(earlier[-1].stem) + 1 if earlier else 1
         kept = _previous_path(self.folder, name) / f"{number}{SUFFIX}"
@@ -171,7 +171,7 @@ def _key_text(marker: Marker, environ: Mapping[str, str]) -> tuple[str, str]:
         return KEY_VARIABLE, text
     path = key_path(marker, environ)
     try:
-        return str(path), decode(path.read_bytes(), "replace")
+        return str(path), decode(read_limited(path), "replace")
     except OSError as error:
         raise RefusedError(
             f"{unreadable('key', str(path), error)}. Put your copy of the key of {marker.name} there, "

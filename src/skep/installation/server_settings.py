@@ -42,6 +42,7 @@ from skep.settings.source import SOURCE_FILES, read_source
 from skep.source.login import pem_text
 from skep.specs.endpoints import listen_address
 from skep.store.swarm_format import KEY_BYTES_MIN
+from skep.system.files import read_limited
 
 ENGINE: Final = "unix:///var/run/docker.sock"
 
@@ -338,7 +339,7 @@ class _Reader:
             self._add_fault(place, 'must be a path inside the folder, such as "secrets/NAME.age"')
         else:
             try:
-                return (self._config.parent / path).read_bytes()
+                return read_limited(self._config.parent / path)
             except OSError as error:
                 self._add_fault(
                     place, f'the file cannot be read: {error.strerror}. For a secret, write "secrets/NAME.age"'

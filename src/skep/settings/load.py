@@ -40,6 +40,7 @@ from skep.specs.endpoints import (
     without_password,
 )
 from skep.specs.short_forms import duplicates, name_fault
+from skep.system.files import read_limited
 from skep.system.folders import default_state_dir
 
 
@@ -574,7 +575,7 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
 def read_document(config: Path, *, named: bool) -> tuple[dict[str, Any], list[Fault]]:
     """The file's content, or its fault. Only a `named` file must exist."""
     try:
-        text = decode(config.read_bytes())
+        text = decode(read_limited(config))
     except FileNotFoundError:
         return {}, [Fault("there is no such file", file=str(config))] if named else []
     except (OSError, UnicodeDecodeError) as error:

@@ -1,17 +1,37 @@
-"""Atomic writes, locks, messages for unreadable files, and detection of changed files."""
+"""Limited reads, atomic writes, locks, messages for unreadable files, and detection of changed files."""
 
+import errno
 import fcntl
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from time import monotonic, sleep
+from typing import BinaryIO
 
 from skep.model.errors import UnavailableError
 
 LOCK_WAIT_S = 10.0
 """Writes are quick, so a process that holds the lock longer is hung or stopped."""
 LOCK_POLL_S = 0.02
+
+READ_MIB_MAX = 16
+"""The size of the API's largest request. No spec, setting or key is larger."""
+
+
+def read_limited(path: Path) -> bytes:
+    """The content of a user's file. Raises OSError, also if it is larger than READ_MIB_MAX."""
+    with path.open("rb") as file:
+        return read_stream(file, str(path))
+
+
+def read_stream(stream: BinaryIO, name: str) -> bytes:
+    """Like `read_limited`, for an open file."""
+    bytes_max = READ_MIB_MAX * 1024 * 1024
+    content = stream.read(bytes_max + 1)
+    if len(content) > bytes_max:
+        raise OSError(errno.EFBIG, f"it is larger than {READ_MIB_MAX} MiB", name)
+    return content
 
 
 def draft_of(path: Path) -> Path:

@@ -27,7 +27,7 @@ def test_a_misspelled_extension_gets_a_warning_in_each_place(key: str) -> None:
     assert ["did you mean x-skep?" in warning for warning in found] == [True] * 3
 
 
-@pytest.mark.parametrize("key", ["x-skep-common", "x-skep-db", "x-logging", "x-env", "x-spec"])
+@pytest.mark.parametrize("key", ["x-skep-common", "x-skep-db", "x-skep-backup", "x-logging", "x-env", "x-spec"])
 def test_a_users_own_extension_gets_none(key: str) -> None:
     assert warnings(f"{web()}{key}: {{backup: offsite}}") == []
 
@@ -48,3 +48,18 @@ def test_a_variable_of_the_service_needs_two_dollars(source: str, reference: str
 @pytest.mark.parametrize("reference", ["$$POSTGRES_DB", "$${POSTGRES_DB:-postgres}", "${OTHER:-shop}"])
 def test_other_variables_get_no_warning(reference: str) -> None:
     assert warnings(DUMPED % ("environment: {POSTGRES_DB: shop}", reference)) == []
+
+
+@pytest.mark.parametrize(
+    "key", ["x-skep.backup", "x-skep:backup", "x-skep/backup", "x-skep-backup", "x-skep_backup", "x-skpe.backup"]
+)
+def test_a_joined_key_gets_its_nested_form_in_each_place(key: str) -> None:
+    text = web(f"{key}: offsite", "volumes: [data:/data]", f"labels: ['{key}=offsite']", f"deploy: {{'{key}': a}}")
+    found = warnings(f"{text}{key}: offsite\nvolumes: {{data: {{'{key}': offsite}}}}")
+    assert len(found) == 5
+    assert [warning for warning in found if "`x-skep: {backup: …}`" not in warning] == []
+
+
+def test_a_joined_key_may_be_deep_or_have_a_mapping() -> None:
+    [warning] = warnings(f"{web()}x-skep.backup.keep: {{daily: 7}}")
+    assert warning.endswith("write `x-skep: {backup: {keep: …}}`")

@@ -4,8 +4,6 @@ import re
 from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping
 
-from skep.model.folder import env_secret_file
-from skep.specs.compose.encrypted_values import is_password
 from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.variables import Variables
 
@@ -125,15 +123,6 @@ def note_values(entries: Iterable[Entry], file: str, report: Report) -> None:
             if value:
                 report.encrypted.values.add((name, value))
                 _warn_about_template(value, place, report)
-
-
-def warn_about_passwords(entries: Iterable[Entry], file: str, report: Report) -> None:
-    """Warn once if the file is a stack's plain `.env` with passwords. `file` is relative to the installation."""
-    found = {name: place for name, value, place in entries if value and is_password(name, value)}
-    if found and env_secret_file(file):
-        command = f"skep secret encrypt-env {file.split('/')[1]}"
-        message = f"everybody with this folder or its git history can read {', '.join(found)}; run `{command}`"
-        report.warn(next(iter(found.values())), message)
 
 
 def warn_about_overrides(entries: Iterable[Entry], environment: Mapping[str, str], report: Report) -> None:

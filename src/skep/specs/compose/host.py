@@ -2,7 +2,6 @@
 
 import errno
 import posixpath
-import re
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -11,21 +10,20 @@ from skep.model.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode
+from skep.specs.compose import ciphertext
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
 TOO_LARGE = "it is larger than 1 MiB"
 
-_AGE = re.compile(rb"(?:\xef\xbb\xbf)?\s*+(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)")
-_GIT_CRYPT = b"\0GITCRYPT\0"
 _PASSED_ON = "is encrypted by {}, and is deployed as it is; if that is intended, add `x-skep: {{encrypted: true}}`"
-_GIT_CRYPTED = (
-    "it is encrypted by git-crypt, which skep cannot decrypt. Store its plain content with `skep secret set NAME`, or "
+_BY_OTHER_TOOL = (
+    "it is encrypted by {}, which skep cannot decrypt. Store its plain content with `skep secret set NAME`, or "
     "a .env with `skep secret encrypt-env STACK`. To pass ciphertext on, give a secret or config "
-    "`x-skep: {encrypted: true}`"
+    "`x-skep: {{encrypted: true}}`"
 )
-_ENCRYPTED = (
+_BY_AGE = (
     "it is encrypted by age. skep decrypts only secrets/NAME.age of the installation that it runs in, for a secret or "
     "an env_file. To pass ciphertext on, give a secret or config `x-skep: {encrypted: true}`"
 )
@@ -133,12 +131,14 @@ class Files:
         if len(content) > FILE_BYTES_MAX:
             self._report.error(place, f"{failed}: {TOO_LARGE}")
             return None
-        is_git_crypt = content.startswith(_GIT_CRYPT)
-        if (is_git_crypt or _AGE.match(content)) and not encrypted:
-            if is_text or self._host.is_folder or self._host.in_installation():
-                self._report.error(place, f"{failed}: {_GIT_CRYPTED if is_git_crypt else _ENCRYPTED}")
-                return None
-            self._report.warn(place, _PASSED_ON.format("git-crypt" if is_git_crypt else "age"))
+        if encrypted:
+            return content
+        tool = ciphertext.tool_of_file(content)
+        if tool and (is_text or self._host.is_folder or self._host.in_installation()):
+            self._report.error(place, f"{failed}: {_BY_AGE if tool == ciphertext.AGE else _BY_OTHER_TOOL.format(tool)}")
+            return None
+        if not is_text and (tool := tool or ciphertext.tool_of_value(content.decode(errors="replace"))):
+            self._report.warn(place, _PASSED_ON.format(tool))
         return content
 
     def _read(self, path: str, decrypt: bool) -> bytes:

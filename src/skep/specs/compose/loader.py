@@ -6,13 +6,12 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
-from skep.specs.compose import compose_key, schedules, sops
+from skep.specs.compose import compose_key, plain_passwords, schedules, sops
 from skep.specs.compose.env_files import (
     differences,
     note_values,
     parse_dotenv,
     warn_about_overrides,
-    warn_about_passwords,
 )
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
@@ -136,7 +135,7 @@ class Loader:
         entries = list(parse_dotenv(text, file, environment, found, self._report))
         note_values(entries, file, self._report)
         if self._report.is_folder:
-            warn_about_passwords(entries, file, self._report)
+            plain_passwords.warn_of_variables(entries, file, self._report)
         elif self._report.is_installed:
             warn_about_overrides(entries, environment, self._report)
         if text and not self._report.as_compose:

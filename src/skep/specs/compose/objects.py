@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from skep.model.json import Json, JsonObject
 from skep.model.stack import StackData
-from skep.specs.compose import sops
+from skep.specs.compose import plain_passwords, sops
 from skep.specs.compose.bodies import Namespace, is_external, omit_none, renamed
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import OBJECT_KINDS
@@ -107,15 +107,7 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
     if source == "driver" or source not in definition:
         return None
     if source == "file":
-        encrypted = bool(definition.section(EXTENSION).get("encrypted"))
-        content = files.content(
-            definition["file"], place, decrypt=kind == "secrets" and not encrypted, encrypted=encrypted
-        )
-        kind_of_file = sops.encrypted_type((content or b"").decode(errors="replace"))
-        if kind_of_file and not encrypted:
-            advice = sops.file_advice(place.quote(files.name(definition["file"])), kind_of_file, "file")
-            alternative = "To pass ciphertext on, add `x-skep: {encrypted: true}`"
-            report.error(place, f"is encrypted by SOPS; {advice}. {alternative}")
+        content = _file_content(kind, definition, files, report)
     else:
         text = definition["content" if source == "content" else "variable_value"]
         if text is None:
@@ -126,4 +118,23 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
         report.warn_on_swarm(place, f"is empty; a Swarm refuses empty {kind}")
     if content and len(content) >= DATA_KIB_LIMIT[kind] * 1024:
         report.error(place, f"must be smaller than {DATA_KIB_LIMIT[kind]} KiB")
+    return content
+
+
+def _file_content(kind: str, definition: Section, files: Files, report: Report) -> bytes | None:
+    """The content of a config's or secret's `file`. Reports unintended ciphertext, and passwords in the clear."""
+    place = definition.at("file")
+    encrypted = bool(definition.section(EXTENSION).get("encrypted"))
+    content = files.content(definition["file"], place, decrypt=kind == "secrets" and not encrypted, encrypted=encrypted)
+    if encrypted or not content:
+        return content
+    file = files.name(definition["file"])
+    text = content.decode(errors="replace")
+    if kind_of_file := sops.encrypted_type(text):
+        advice = sops.file_advice(place.quote(file), kind_of_file, "file")
+        report.error(place, f"is encrypted by SOPS; {advice}. To pass ciphertext on, add `x-skep: {{encrypted: true}}`")
+    elif kind == "secrets":
+        plain_passwords.warn_of_secret(file, place, report)
+    else:
+        plain_passwords.warn_of_config(text, file, place, report)
     return content

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from skep.specs.compose import sops
+from skep.specs.compose import ciphertext, plain_passwords, sops
 from skep.specs.compose.env_files import (
     Entry,
     check_literal_names,
@@ -83,15 +83,33 @@ class ServiceFiles:
             else:
                 entries = list(parse_literal(text, file, self.report))
                 theirs = self.report.in_compose(place, parse_dotenv, text, file, known, found)
-                for name, reason, line in differences(entries, theirs):
-                    if name not in written and is_enabled:
-                        choice = f"use {self.report.compose_switch} {_CHOICES[key]}"
-                        self.report.warn(line, f"{reason}, as in docker stack deploy; {choice}")
+                if is_enabled:
+                    self._warn_of_differences(entries, theirs, written, key)
             entries = list(entries)
             note_values(entries, file, self.report)
+            if key == "environment":
+                plain_passwords.warn_of_env_file(entries, file, place, self.report)
+            if is_enabled and not is_raw:
+                self._refuse_ciphertext(entries, written)
             if is_raw or not self.report.as_compose:
                 check_literal_names(text, entries, file, self.report)
             for name, value, line in entries:
                 if name not in written or not written.at(name).path:  # without a path, it is from an earlier file
                     result.put(name, value, line)
         return result
+
+    def _warn_of_differences(self, ours: Iterable[Entry], theirs: Iterable[Entry], written: Section, key: str) -> None:
+        """Warn of each value that Compose reads differently, unless the service overrides it."""
+        choice = f"use {self.report.compose_switch} {_CHOICES[key]}"
+        for name, reason, line in differences(ours, theirs):
+            if name not in written:
+                self.report.warn(line, f"{reason}, as in docker stack deploy; {choice}")
+
+    def _refuse_ciphertext(self, entries: Iterable[Entry], written: Section) -> None:
+        """Report a file's first encrypted value, unless the service overrides it or has the key."""
+        if any(name.startswith(ciphertext.DOTENVX_KEY) for name in written):
+            return
+        for name, value, place in entries:
+            if name not in written and (tool := ciphertext.tool_of_value(value or "")):
+                self.report.error(place, f"{ciphertext.refusal(name, tool)}. To pass ciphertext on, add `format: raw`")
+                return

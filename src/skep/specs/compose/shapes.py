@@ -5,8 +5,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from skep.model.errors import shortened
 from skep.specs.compose.host import absolute
-from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
+from skep.specs.compose.report import CHARACTERS, QUOTED_MAX, VALUES, Place, Report
 from skep.specs.compose.scalars import go_spelling
 from skep.specs.compose.yaml_tree import OVERRIDE, RESET, Node
 
@@ -15,6 +16,11 @@ EXTENSION = "x-skep"
 _PROTECTING = ("backup", "database")
 """The keys of `x-skep` that a user would trust to protect data, even if they have no value."""
 
+PATH_DEPTH_MAX = 100
+
+_JOINED_KEY = re.compile(r"(?P<start>x[-_]\w{3,5})(?P<separator>[-_.:/ ])(?P<rest>.*)", re.IGNORECASE)
+_BELONGS = "belongs on a service, a top-level volume, config or secret, or the file"
+_COMMON_SETTINGS = (*_PROTECTING, "compose", "domain", "schedule")
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
 _CAPITAL_BOOLEANS = ("True", "TRUE", "False", "FALSE")
 _DATE = re.compile(r"\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])")
@@ -123,7 +129,9 @@ class Context:
         return node.value.items()
 
     def path(self, written: str, place: Place) -> str:
-        """Make a path absolute."""
+        """Make a path absolute. Raises ValueError if it is too deep."""
+        if written.count("/") > PATH_DEPTH_MAX:
+            raise ValueError(f"a path may be at most {PATH_DEPTH_MAX} folders deep")
         if written.startswith("~"):
             if self.home is None:
                 self.report.warn(place, "can't expand ~ because HOME is not set")
@@ -243,14 +251,10 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
                 elif key in _PROTECTING and place.path.endswith(EXTENSION):
                     report.warn(place.child(key, child.line), "ignored: it has no value, so it backs nothing up")
             elif key == EXTENSION:
-                report.error(
-                    place.child(key, child.line),
-                    "belongs on a service, a top-level volume, config or secret, or the file",
-                )
-            elif key.startswith("x-") and _resembles_extension(key) and isinstance(child.value, dict):
-                message = f"ignored, with any backups that it asks for; did you mean {EXTENSION}?"
-                report.warn(place.child(key, child.line), message)
-            elif not key.startswith("x-"):
+                report.error(place.child(key, child.line), _BELONGS)
+            elif key.startswith("x-"):
+                warn_of_lost_extension(key, child, place, report)
+            else:
                 message = f"unknown key{report.suggest(key, fields)}"
                 if lenient:
                     report.warn(place.child(key, child.line), f"ignored: {message}")
@@ -261,6 +265,31 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
         return section if all(key in section for key in required) else None
 
     return read
+
+
+def warn_of_lost_extension(key: str, node: Node, parent: Place, report: Report) -> None:
+    """Warn if a key that skep ignores was probably meant as `x-skep`, or as one of its settings."""
+    is_mapping = isinstance(node.value, dict)
+    if key == EXTENSION:
+        advice = f"it {_BELONGS}"
+    elif nested := _nested_form(key, may_be_anchor=is_mapping):
+        advice = f"write `{nested}`"
+    elif _resembles_extension(key) and is_mapping:
+        advice = f"did you mean {EXTENSION}?"
+    else:
+        return
+    report.warn(parent.child(key, node.line), f"ignored, with any backups that it asks for; {advice}")
+
+
+def _nested_form(key: str, *, may_be_anchor: bool = False) -> str:
+    """The YAML for a key that joins `x-skep` and a setting, such as `x-skep.backup`. Empty for any other key."""
+    found = _JOINED_KEY.fullmatch(key)
+    if not found or not _resembles_extension(found["start"]):
+        return ""
+    if found["separator"] in "-_" and (may_be_anchor or found["rest"] not in _COMMON_SETTINGS):
+        return ""
+    names = shortened(found["rest"], QUOTED_MAX).split(".")
+    return ": {".join([EXTENSION, *names]) + ": …" + "}" * len(names)
 
 
 def _resembles_extension(key: str) -> bool:
@@ -317,7 +346,14 @@ def pairs(value: Shape, *, missing: str | None = "") -> Shape:
                 context.read_into(section, key, value, child)
         return section
 
-    return read
+    def checked(node: Node, place: Place, context: Context) -> Section:
+        section = read(node, place, context)
+        for key in section:
+            if nested := _nested_form(key):
+                context.report.warn(section.at(key), f"skep reads no settings here; `{nested}` {_BELONGS}")
+        return section
+
+    return checked
 
 
 def shorthand(key: str, value: Shape = text) -> Shape:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import shortened
-from skep.specs.compose import sops
+from skep.specs.compose import ciphertext, sops
 from skep.specs.compose.report import CHARACTERS, QUOTED_MAX, VALUES, Place, Report
 from skep.specs.compose.yaml_tree import Node
 
@@ -14,9 +14,12 @@ PROJECT_NAME = "COMPOSE_PROJECT_NAME"
 
 _NAME = r"[_a-zA-Z][_a-zA-Z0-9]*+"
 _REFERENCE = re.compile(rf"\$(?:(?P<escape>\$)|(?P<bare>{_NAME})|\{{(?P<braced>{_NAME})(?:\}}|(?P<operator>:?[-?+])))?")
+_WHOLE_VALUE = re.compile(r"(?:[\w.-]++=)?\$[A-Z0-9_]++")
 _BARE_OPERATOR = re.compile(r"(:?[-?])([^}]*)")
 _BRACES = re.compile(r"\$\$|\$\{|\}")
 _COMPOSE_BRACES = re.compile(r"\{.|\}", re.DOTALL)
+_SHELL_KEYS = re.compile(r"\.(command|entrypoint|healthcheck\.test|content|dockerfile_inline|dump|load|verify)($|\[)")
+"""The keys in which a variable may be meant for the container."""
 _INVALID = "invalid variable reference; write $$ for a literal $"
 
 
@@ -45,6 +48,8 @@ class Variables:
             self.report.count(CHARACTERS, len(value), place)
         if file := self.encrypted.get(name):
             self.report.error(place, f"variable {name} is encrypted by SOPS; {sops.variables_advice(file)}")
+        elif place.path and (tool := ciphertext.tool_of_value(value or "")):
+            self.report.error(place, ciphertext.refusal(name, tool))
         if name == PROJECT_NAME and (value is None or self.project not in (None, value)):
             self.report.unlike_compose(place, f"{PROJECT_NAME} is not the stack's name")
         if value and self.report.encrypted.is_exposed(name, value, place.path):
@@ -123,6 +128,8 @@ class Variables:
                     f"{self.report.compose_switch}; add braces",
                 )
             value = self._evaluate(name, operator, argument, place, depth)
+            if not operator and name not in self.values:
+                self._report_unset(name, place, is_delimited=bool(match["braced"] or _WHOLE_VALUE.fullmatch(text)))
             if match["operator"] and not depth and self._docker_value(name, operator, argument) not in (None, value):
                 self.report.differs(place, f"${{{name}{operator}…}} is read as in Compose", "computes another value")
             yield value
@@ -170,17 +177,35 @@ class Variables:
             reason = f": {shortened(argument, QUOTED_MAX)}" if argument else ""
             self.report.error(place, f"required variable {name} is {'not set' if value is None else 'empty'}{reason}")
             return None
-        if not operator and not is_set and name not in self._reported_unset:
-            self._reported_unset.add(name)
-            # Other spellings are usually the rest of a password or hash that contains a $.
-            subject = f"variable {name}" if name.isupper() else "a variable in this value"
-            if self.report.is_folder:  # the user's shell may have it, and an unattended install would drop its value
-                self.report.error(
-                    place, f"{subject} is not set in the stack's .env; set it, or write $$ for a literal $"
-                )
-            else:
-                self.report.warn(place, f"{subject} is not set, so it is empty; set it, or write $$ for a literal $")
         return value or ""
+
+    def _report_unset(self, name: str, place: Place, *, is_delimited: bool) -> None:
+        """Report the first use of an unset variable. Unless it `is_delimited`, it may be part of a password or hash."""
+        if name in self._reported_unset or place.file in self.report.encrypted.files:
+            return
+        self._reported_unset.add(name)
+        is_variable = is_delimited and bool(place.path)
+        is_named = is_variable or name.isupper()
+        subject = f"variable {name}" if is_named else "a variable in this value"
+        advice = self._way_to_set(name, place) if is_named else "set it"
+        if not is_variable:
+            advice += ", or write $$ for a literal $"
+        elif _SHELL_KEYS.search(place.path):
+            advice += f". For the container's own variable, write $${{{name}}}"
+        if self.report.is_folder:  # the user's shell may have it, and an unattended install would drop its value
+            self.report.error(place, f"{subject} is not set in the stack's .env; {advice}")
+        else:
+            self.report.warn(place, f"{subject} is not set, so it is empty; {advice}")
+
+    def _way_to_set(self, name: str, place: Place) -> str:
+        """The edit that sets a variable. An empty value in a mount would move its data, so that is not offered."""
+        if name == "PWD":
+            return "write . in its place"
+        secret = min(self.report.encrypted.files, default="")
+        file = f'{secret} (see "Passwords in .env" in docs/deploy.md)' if secret else ".env"
+        if re.search(r"(^|\.)volumes[.\[]", place.path):
+            return f"add `{name}=VALUE` to {file}"
+        return f"add `{name}=` to {file}, with a value if it needs one"
 
     def _docker_value(self, name: str, operator: str, argument: str) -> str | None:
         """The value that Docker computes for a reference, or None for the operator `+`.
