@@ -3,6 +3,7 @@
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,6 +12,8 @@ from skep.cli.commands.install import _result
 from skep.cli.install.builds import builds_of
 from skep.cli.install.source import Handover
 from skep.cli.install.terminal import Terminal
+from skep.cli.spec_files import apply_files, read_stack
+from skep.cli.stack_files import StackFlags
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder
@@ -19,7 +22,7 @@ from skep.model.build_record import BuildRecord
 from skep.model.errors import RefusedError, RejectedError
 from tests.engines.git import commit, git
 from tests.fakes.installed_host import FakeHosts
-from tests.installation.folders import make_folder
+from tests.installation.folders import make_folder, use_home
 from tests.installation.test_stack_files import FILE, write
 
 A, B = "192.0.2.11", "192.0.2.12"
@@ -284,3 +287,26 @@ async def test_a_rebuild_builds_only_what_is_lacking_and_each_stack_alone(
     await builder.build_lacking({blog, shop})
     assert [*blocked] == ["blog"]
     assert [*hosts[A].images] == [shop]
+
+
+@pytest.mark.parametrize(("directory", "path"), [("prod", "stacks/shop"), ("shop", f"../prod/{FILE}")])
+async def test_a_deploy_by_hand_ends_with_a_warning_of_old_code(
+    project: Project, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], directory: str, path: str
+) -> None:
+    def deploy() -> str:
+        capsys.readouterr()
+        client: Any = SimpleNamespace(post=lambda *_: [])
+        body = {"files": [read_stack([path], StackFlags("shop"))]}
+        apply_files(client, body, False, False, None, "", False, 0, "json")
+        return capsys.readouterr().err
+
+    use_home(project.root, monkeypatch)
+    monkeypatch.chdir(directory)
+    old_code = "the changed source of shop/web is not built. Run `skep build shop`, and deploy again\n"
+    assert deploy() == ""
+    write(project.root / "prod" / FILE, "services:\n  web: {build: {context: ../../../shop, args: {A: b}}}\n")
+    assert deploy().endswith(old_code)
+    next(project.root.rglob("*.key")).unlink()
+    assert "cannot tell whether the source of shop/web has changed" in deploy()
+    write(project.dockerfile, "two")
+    assert deploy().endswith(old_code)

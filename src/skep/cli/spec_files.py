@@ -175,7 +175,7 @@ def read_stack(paths: Sequence[str], flags: StackFlags, stdin: bytes | None = No
 
 def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room than other specs."""
-    if not any(file["text"].startswith(STACK_START) for file in body["files"]):
+    if not _has_stack(body):
         return client.post(path, body, FILES_TIMEOUT_S)
     from skep.cli.sender import post_by_hand  # noqa: PLC0415 - the stack reader's types
     from skep.cli.stack_reader import root_of, warn_about_plans, with_lines  # noqa: PLC0415 - the stack reader
@@ -209,7 +209,10 @@ def apply_files(
         show_plans(client, {**body, "adopt": adopt}, form)
         return
     changes = post_files(client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
-    report_changes(client, changes, wait, timeout_s, form, summed=True, quiet=quiet)
+    try:
+        report_changes(client, changes, wait, timeout_s, form, summed=True, quiet=quiet)
+    finally:
+        _warn_about_builds(body)
 
 
 def show_plans(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
@@ -218,4 +221,17 @@ def show_plans(client: Client, body: dict[str, Any], form: str) -> list[dict[str
     fields = {name: value for name, value in body.items() if value is not False}
     plans: list[dict[str, Any]] = post_files(client, "/v1/plan", fields)
     report_plans(plans, form)
+    _warn_about_builds(body)
     return plans
+
+
+def _has_stack(body: Mapping[str, Any]) -> bool:
+    return any(file["text"].startswith(STACK_START) for file in body["files"])
+
+
+def _warn_about_builds(body: Mapping[str, Any]) -> None:
+    """Warn of old code. This comes last, so that "Ready" is not the last word."""
+    if _has_stack(body):
+        from skep.cli.stack_reader import warn_about_builds  # noqa: PLC0415 - the stack reader
+
+        warn_about_builds(body["files"])

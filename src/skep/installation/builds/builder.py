@@ -298,18 +298,18 @@ class FolderBuilder:
             self._on_recorded()
 
 
-def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str]) -> Freshness:
-    """Compare a service's recorded build with its source."""
+def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str] | None) -> Freshness:
+    """Compare a service's recorded build with its source. Without `digest`, no build is known to be current."""
     record = build.record
     if record is None:
         return Freshness.UNKNOWN
-    if record.keys != keys_digest(folder, build, digest):
+    if digest and record.keys != keys_digest(folder, build, digest):
         return Freshness.OTHER_KEYS
     source = Source(folder.path, build)
     if source.equals(record.commit):
         if record.dirty:
             return Freshness.OTHER_SOURCE
-        return Freshness.UNKNOWN if record.ignored else Freshness.CURRENT
+        return Freshness.UNKNOWN if record.ignored or not digest else Freshness.CURRENT
     is_comparable = record.commit and not record.dirty and source.origin().commit
     return Freshness.OTHER_SOURCE if is_comparable else Freshness.UNKNOWN
 

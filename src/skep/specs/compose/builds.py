@@ -22,7 +22,16 @@ from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Host, absolute
 from skep.specs.compose.merge import ComposeMerger
 from skep.specs.compose.report import Place, Report
-from skep.specs.compose.shapes import Context, Section, Shape, list_of, literal_text, pairs, text
+from skep.specs.compose.shapes import (
+    Context,
+    Section,
+    Shape,
+    list_of,
+    literal_text,
+    pairs,
+    text,
+    warn_of_lost_extension,
+)
 from skep.specs.compose.yaml_tree import Node
 
 _NO_PATH = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/|service:")
@@ -39,7 +48,7 @@ _LEFT_OUT = {
 class ServiceBuild:
     """A service that is built from source.
 
-    keys: its `build` in the long form. Relative paths begin in the reader's directory.
+    keys: its `build` in the long form. Relative paths begin in the installation's folder.
     secrets: the values of the secrets that the keys name.
     record: None if it has never been built.
     """
@@ -94,6 +103,7 @@ def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
     # The folder names the records, since a deploy by hand may give the stack another name.
     stack = posixpath.basename(host.stack_folder.directory) if host.stack_folder else namespace.stack
     services = namespace.project.section("services")
+    root = posixpath.normpath(f"{host.stack_folder.directory}/../..") if host.stack_folder else host.directory
     builds = []
     by_name: dict[str, str] = {}
     for name, service in services.items():
@@ -103,7 +113,7 @@ def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
         if "image" in service.places and (reason := _reason_to_pull(service, namespace.report)):
             namespace.report.warn(place, f"ignored: {reason}")
             continue
-        keys = _resolved(service.get("build", ()), host.directory, namespace.report)
+        keys = _resolved(service.get("build", ()), root, namespace.report)
         build = ServiceBuild(stack, name, keys, host.records().get(f"{stack}/{name}"), place)
         if "image" in service:
             by_name.setdefault(normal(service["image"]), build.image)
@@ -204,7 +214,9 @@ def _keys(directory: str) -> Shape:
         for key, child in context.entries(node, place, "a path or a mapping"):
             if key in _LEFT_OUT:
                 context.report.warn(place.child(key, child.line), f"ignored: {_LEFT_OUT[key]}")
-            elif (child.value is not None or child.tag) and not key.startswith("x-"):
+            elif key.startswith("x-"):
+                warn_of_lost_extension(key, child, place, context.report)
+            elif child.value is not None or child.tag:
                 context.read_into(section, key, shapes.get(key, _as_written), child)
         return section
 
