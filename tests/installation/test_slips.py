@@ -8,6 +8,7 @@ import pytest
 
 from skep.installation.secrets import Secrets
 from tests.cli.shell import run_skep
+from tests.installation.folders import make_old
 from tests.installation.test_stack_files import FILE, faults, read, secrets, with_secret, write
 from tests.specs.compose.reading import container, web
 
@@ -128,6 +129,36 @@ def test_a_container_may_decrypt_its_variables(secrets: Secrets, lines: list[str
     write(FILE, web(*lines))
     assert f"TOKEN={DOTENVX}" in container(read(secrets).stack)["Env"]
     assert warnings(secrets) == []
+
+
+# --- Security options
+
+COMPOSE = "x-skep: {compose: true}"
+
+
+@pytest.mark.parametrize(("value", "is_set"), [("", True), (":true", True), ("=true", True), (":false", False)])
+def test_no_new_privileges_reaches_the_request(secrets: Secrets, value: str, is_set: bool) -> None:
+    write(FILE, web(f"security_opt: ['no-new-privileges{value}']") + COMPOSE)
+    assert container(read(secrets).stack)["Privileges"]["NoNewPrivileges"] is is_set
+    assert warnings(secrets) == []
+
+
+def test_only_an_option_without_a_field_is_ignored(secrets: Secrets) -> None:
+    write(FILE, web("security_opt: [label=type:web_t, 'label:level:s0:c1', seccomp=own.json]") + COMPOSE)
+    labels = container(read(secrets).stack)["Privileges"]["SELinuxContext"]
+    assert labels == {"Disable": False, "User": "", "Role": "", "Type": "web_t", "Level": "s0:c1"}
+    [warning] = warnings(secrets)
+    assert warning.endswith("a Swarm ignores seccomp=own.json")
+
+
+@pytest.mark.parametrize("key", ["", COMPOSE], ids=["take-over", "upgrade"])
+def test_security_options_restart_no_existing_service(secrets: Secrets, key: str) -> None:
+    if key:
+        make_old(secrets.folder)
+    write(FILE, web("security_opt: [no-new-privileges]") + key)
+    assert container(read(secrets).stack)["Privileges"]["NoNewPrivileges"] is False
+    [warning] = warnings(secrets)
+    assert f"ignored on a Swarm; it needs `{COMPOSE}`" in warning
 
 
 # --- Limits

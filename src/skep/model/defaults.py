@@ -37,6 +37,7 @@ class Defaults:
     adapts_containers: services get time to start and suitable host names, and lose the mount of /etc/timezone.
     mounts_settings_folders: a small `./folder` with files becomes configs, and is no error.
     builds_named_images: `build` can have an effect beside `image`.
+    sends_security_options: `security_opt` reaches a Swarm.
     """
 
     name: DefaultsName
@@ -48,6 +49,7 @@ class Defaults:
     adapts_containers: bool
     mounts_settings_folders: bool
     builds_named_images: bool
+    sends_security_options: bool
 
 
 OLD_DEFAULTS = Defaults(
@@ -60,6 +62,7 @@ OLD_DEFAULTS = Defaults(
     adapts_containers=False,
     mounts_settings_folders=False,
     builds_named_images=False,
+    sends_security_options=False,
 )
 NEW_DEFAULTS = Defaults(
     "0.6",
@@ -71,6 +74,7 @@ NEW_DEFAULTS = Defaults(
     adapts_containers=True,
     mounts_settings_folders=True,
     builds_named_images=True,
+    sends_security_options=True,
 )
 
 DEFAULTS: Mapping[str, Defaults] = {defaults.name: defaults for defaults in (OLD_DEFAULTS, NEW_DEFAULTS)}

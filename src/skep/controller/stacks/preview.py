@@ -32,6 +32,7 @@ from skep.planner.render.stack_service import (
     mode_of,
     needs_newer_api,
     origin_of,
+    privileges_warning,
     replicas_of,
     running_image,
     service_change,
@@ -101,7 +102,7 @@ class ServicePreview:
         stored = survey.stored.get(spec.name)
         if live and stored and isinstance(earlier_spec := spec_of(stored.spec), WorkloadSpec):
             live = replace(live, spec=without_stop(live.spec, earlier_spec.count))
-        warning = _placement_warning(spec, swarm)
+        warning = _node_warnings(spec, swarm)
         own = survey.own_workload(spec.name)
         record = await self.observations.record(spec.key)
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
@@ -333,6 +334,11 @@ async def _dirty_tasks(
         if change.restarts or (has_earlier_login and change.is_placed_anew):
             dirty += count
     return dirty
+
+
+def _node_warnings(spec: WorkloadSpec, swarm: _Swarm) -> str:
+    warnings = (_placement_warning(spec, swarm), privileges_warning(origin_of(spec).body, swarm.nodes.values()))
+    return "; ".join(filter(None, warnings))
 
 
 def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:

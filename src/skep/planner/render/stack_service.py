@@ -5,7 +5,7 @@ meaning, and the parts of a live spec that mean the same as the stack file are s
 """
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.addresses import normal_address
@@ -156,6 +156,8 @@ _SINCE_API = {
 }
 """Fields that engines drop below this minor version of the API."""
 
+_PRIVILEGES_ENGINE = 25
+
 _IGNORED = frozenset({"ForceUpdate", "SecretID", "ConfigID", "Consistency", "ImageOptions", "CreateMountpoint"})
 """Fields that do not come from the stack file, and mount options that Swarm does not store."""
 
@@ -232,6 +234,15 @@ def differences(
 def needs_newer_api(service: JsonObject) -> bool:
     """Whether the spec sets a field that the oldest supported engine drops."""
     return _normalised(service, "", frozenset()) != _normalised(service, "", frozenset(_SINCE_API))
+
+
+def privileges_warning(service: JsonObject, nodes: Iterable[Node]) -> str:
+    """The warning that some nodes ignore the spec's security options, or "". Engine 25 is the first with API 1.44."""
+    if not needs_newer_api(object_at(service, *_CONTAINER, "Privileges")):
+        return ""
+    majors = {node.name: node.engine_version.partition(".")[0] for node in nodes if node.state != "down"}
+    old = sorted(name for name, major in majors.items() if major.isdecimal() and int(major) < _PRIVILEGES_ENGINE)
+    return f"`security_opt` needs Docker Engine {_PRIVILEGES_ENGINE}: upgrade {', '.join(old)}" if old else ""
 
 
 def _comparable(service: JsonObject, network_names: Mapping[str, str]) -> JsonObject:

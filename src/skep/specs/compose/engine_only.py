@@ -10,7 +10,7 @@ from typing import Any
 from skep.model.errors import InvalidError
 from skep.model.json import Json, JsonObject
 from skep.model.stack import CREATED_SOURCES, UNSUPPORTED, StackService
-from skep.specs.compose import scalars
+from skep.specs.compose import scalars, security_options
 from skep.specs.compose.bodies import omit_empty, renamed
 from skep.specs.compose.report import COMPOSE_KEY, VALUES, Place, Report
 from skep.specs.compose.shapes import Section
@@ -116,15 +116,22 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
         except ValueError:
             value = None
         if value is not None and _is_valid(field, value, service.at(key), report):
-            hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
-            if report.is_installed and key in ("shm_size", "tmpfs"):
-                hint += f", or add {COMPOSE_KEY}"
-            report.warn_on_swarm(service.at(key), f"ignored on a Swarm; {hint}")
+            _warn_of_ignored(service, key, report)
             yield field, value
         else:
             report.warn_on_swarm(
                 service.at(key), f"ignored on a Swarm, and refused on a plain Engine, which takes {supported}"
             )
+
+
+def _warn_of_ignored(service: Section, key: str, report: Report) -> None:
+    if key == "security_opt":
+        security_options.warn_of_ignored(service, report)
+        return
+    hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
+    if report.is_installed and key in ("shm_size", "tmpfs"):
+        hint += f", or add {COMPOSE_KEY}"
+    report.warn_on_swarm(service.at(key), f"ignored on a Swarm; {hint}")
 
 
 def _is_valid(field: str, value: Json, place: Place, report: Report) -> bool:

@@ -5,7 +5,7 @@ import re
 from skep.model.images import normal
 from skep.model.json import Json, JsonObject, value_at
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
-from skep.specs.compose import deploy, domains, schedules
+from skep.specs.compose import deploy, domains, schedules, security_options
 from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
@@ -101,7 +101,12 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
         "Image": _image(service, namespace.report),
         "Labels": namespace.labels(service),
         **renamed(service, _CONTAINER),
-        "Privileges": {"CredentialSpec": credentials, "SELinuxContext": None, "NoNewPrivileges": False},
+        "Privileges": {
+            "CredentialSpec": credentials,
+            "SELinuxContext": None,
+            "NoNewPrivileges": False,
+            **security_options.privileges(service, namespace.report),
+        },
         **omit_none(
             DNSConfig=renamed(service, _DNS) if service.keys() & _DNS else None,
             Init=service.get("init"),
