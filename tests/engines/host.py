@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from skep.docker.node_image import Entry, example_entries, libraries, write_tar
+from tests.e2e.waiting import eventually
 
 READY_WITHIN_S = 90
 END_WITHIN_S = 30
@@ -25,7 +26,8 @@ END_WITHIN_S = 30
 _COMMAND = (
     'ip link set lo up; ip address add "$1/32" dev lo; "$2" "$3" "$1" "$0" & dns=$1; shift 3; '
     'if [ -n "$LISTEN_FDS" ]; then export LISTEN_PID=$$; exec 3<&"$LISTENER"; fi; '
-    'exec dockerd --config-file "$0/daemon.json" --data-root "$0/d" --exec-root "$0/x" --dns "$dns" '
+    'supervise() { trap "kill \\$!; wait \\$!; exit" TERM; while "$@" & wait $!; rm "$0/again"; do :; done; }; '
+    '$RUNNER dockerd --config-file "$0/daemon.json" --data-root "$0/d" --exec-root "$0/x" --dns "$dns" '
     '--pidfile "$0/pid" -H "unix://$0/docker.sock" --storage-driver "$DRIVER" --log-level warn "$@"'
 )
 NAME_SERVER = "10.255.255.53"
@@ -47,6 +49,13 @@ class HostEngine:
         """What docker's own client answers; CalledProcessError when it fails."""
         command = ["docker", "-H", self.endpoint, *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout.strip()
+
+    def restart(self) -> None:
+        """Stop and start dockerd, as `systemctl restart docker` does. The engine must have `can_restart`."""
+        again = self.folder / "again"
+        again.touch()
+        os.kill(int((self.folder / "pid").read_text()), signal.SIGTERM)
+        eventually(lambda: not again.exists() and _answers(self.folder / "docker.sock"), True)
 
     def inside(self, *command: str) -> str:
         """The output of a command that runs in the engine's network, where machines can be reached by address."""
@@ -113,7 +122,11 @@ class EngineMissingError(AssertionError):
 
 @contextlib.contextmanager
 def host_engine(
-    options: Sequence[str] = (), listener: socket.socket | None = None, *, containerd_store: Path | None = None
+    options: Sequence[str] = (),
+    listener: socket.socket | None = None,
+    *,
+    containerd_store: Path | None = None,
+    can_restart: bool = False,
 ) -> Iterator[HostEngine]:
     """An engine from an empty disk, with all that it made removed at the end.
 
@@ -130,7 +143,7 @@ def host_engine(
     (folder / "daemon.json").write_text('{"features": {"containerd-snapshotter": true}}' if containerd_store else "{}")
     passed = (listener.fileno(),) if listener else ()
     environ = os.environ | ({"LISTEN_FDS": "1", "LISTENER": str(passed[0])} if passed else {})
-    environ |= {"DRIVER": "overlay2"}
+    environ |= {"DRIVER": "overlay2", "RUNNER": "supervise" if can_restart else "exec"}
     if containerd_store:
         path = f"{containerd_store}/usr/sbin:{containerd_store}/usr/bin:{environ['PATH']}"
         environ |= {"DRIVER": "overlayfs", "PATH": path}

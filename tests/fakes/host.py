@@ -80,6 +80,8 @@ class Host:
     volumes: dict[str, Volume] = field(default_factory=dict)
     contents: dict[str, bytes] = field(default_factory=dict)
     started_s: float = 0.0
+    exits_cleanly: bool = field(default=False, kw_only=True)
+    """Its tasks exit with code 0 when it halts, as many do on SIGTERM."""
     networks: dict[str, Network] = field(default_factory=dict)
     swarm: "SimSwarm | None" = None
     node_id: str = ""

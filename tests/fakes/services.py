@@ -150,7 +150,9 @@ class Orchestrator:
         """After a restart its containers are dead, and so their tasks failed; else it is told what to stop."""
         for service in self._services.values():
             for task in [task for task in service.tasks if task.node_id == node.id and not task.over]:
-                if restarted:
+                if restarted and node.host.exits_cleanly and task.state == "running":
+                    self._exit(service, task, 0)
+                elif restarted:
                     self._fail(service, task, "failed", "task: non-zero exit (255)")
                 elif not task.wanted:
                     self._stop(service, task)

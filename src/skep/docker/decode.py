@@ -545,6 +545,7 @@ class _HealthAnswer(Struct, rename="pascal"):
 class _StateAnswer(Struct, rename="pascal"):
     status: str = ""
     exit_code: int = 0
+    started_at: str = ""
     oom_killed: bool = field(name="OOMKilled", default=False)
     health: _HealthAnswer | None = None
 
@@ -600,6 +601,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         node=answer.node.name,
         image_id=answer.image,
         volumes=_volumes(answer.mounts),
+        started_s=unix_s(state.started_at),
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
     )
 

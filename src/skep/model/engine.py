@@ -188,6 +188,7 @@ class Task:
     run: the name of the run that it belongs to, if any.
     networks: the IDs of those that its spec names.
     exit_code: None until its node has reported its container's end.
+    interrupted: its replica stays down because its node's engine was restarted. The controller finds that out too.
     """
 
     id: str
@@ -212,6 +213,7 @@ class Task:
     run: str = ""
     networks: tuple[str, ...] = ()
     exit_code: int | None = None
+    interrupted: bool = False
 
     @property
     def runs(self) -> bool:
@@ -238,6 +240,7 @@ class Container:
     node: its engine in a classic Swarm, otherwise empty.
     image, image_id: the image's name and ID at creation.
     oom_killed: the kernel killed it for lack of memory. None in a list, which does not tell.
+    started_s: the Unix time of its last start. 0 in a list, and if it has never run.
     """
 
     id: str
@@ -255,6 +258,7 @@ class Container:
     image_id: str = ""
     oom_killed: bool | None = None
     volumes: tuple[VolumeUse, ...] = ()
+    started_s: float = field(default=0.0, compare=False)
 
 
 KILLED_CODE = 137

@@ -153,6 +153,74 @@ async def test_a_backup_neither_starts_a_dead_server_nor_resolves_its_alert(it: 
     assert ([alert.reason for alert in message.problems], it.runs_on()) == (["ServerExited"], [])
 
 
+# --- Restarts of Docker
+
+
+def worker(**policy: Any) -> StackService:
+    body = service("web").body
+    return StackService("web", {**body, "TaskTemplate": {**object_at(body, "TaskTemplate"), "RestartPolicy": policy}})
+
+
+def running(site: Site) -> int:
+    return sum(task.runs for task in swarm(site).tasks())
+
+
+async def restart_docker(site: Site, *, exits_cleanly: bool) -> None:
+    """Restart the engine of the newest task, before the Swarm misses its node."""
+    newest = max(swarm(site).tasks(), key=lambda task: task.created_s)
+    host = site.sim.world.swarms()[0].nodes[newest.node_id].host
+    host.exits_cleanly = exits_cleanly
+    host.halt()
+    await asyncio.sleep(1)
+    host.boot()
+    await asyncio.sleep(100)
+
+
+@pytest.mark.parametrize(
+    ("web", "word", "replicas"),
+    [(worker(Condition="on-failure"), "Ready", 1), (server(), "Ready", 1), (worker(Condition="none"), "Failed", 0)],
+    ids=["worker", "server", "no restarts"],
+)
+def test_a_restart_of_docker_completes_no_replica(web: StackService, word: str, replicas: int) -> None:
+    async def body(site: Site) -> None:
+        async with site.sim.running() as core:
+            await deploy(core, web)
+            await restart_docker(site, exits_cleanly=True)
+            assert running(site) == replicas
+            assert await state(core, WEB) == word
+
+    simulated(body)
+
+
+def test_a_restart_of_docker_costs_no_attempt() -> None:
+    async def body(site: Site) -> None:
+        async with site.sim.running() as core:
+            await deploy(core, worker(Condition="on-failure", MaxAttempts=1))
+            await restart_docker(site, exits_cleanly=False)
+            await crash(site, [1])
+            await asyncio.sleep(100)
+            assert running(site) == 1
+            await crash(site, [1, 50])
+            await asyncio.sleep(100)
+            assert await state(core, WEB) == "Failed"
+
+    simulated(body)
+
+
+def test_a_restart_of_docker_repeats_no_finished_migration() -> None:
+    async def body(site: Site) -> None:
+        async with site.sim.running() as core:
+            await deploy(core, worker(Condition="on-failure"))
+        swarm(site).end("shop_web", 1, 0)
+        await restart_docker(site, exits_cleanly=True)
+        async with site.sim.running() as core:
+            await asyncio.sleep(100)
+            assert len(swarm(site).tasks()) == 1
+            assert await state(core, WEB) == "Ready"
+
+    simulated(body)
+
+
 # --- Crashes
 
 

@@ -40,6 +40,7 @@ from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.ownership import OwnerProbes
 from skep.controller.workloads.swarm.actuator import Timers
 from skep.controller.workloads.swarm.backend import ServiceBackend
+from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
@@ -199,6 +200,7 @@ class Objects:
             core.logs.keep_canary,
             core.group_images,
             MemoryKills(core.node_engines.of_node),
+            EngineRestarts(core.node_engines.if_known, core.clock),
             core.pins,
         )
         containers = ContainerBackend(

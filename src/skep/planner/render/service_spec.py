@@ -100,7 +100,7 @@ RATIO_DIGITS = 6
 
 # Reasons to update a service that are no paths. They appear among the paths of its drift.
 INTERRUPTED = "the rollout stopped because a node became unavailable"
-MOVED = "rescheduling used up the restart attempts"
+MOVED = "rescheduling or a restart of Docker has left a replica down"
 DOUBLED = "a replica has more than one running task"
 MISCOUNTED = "Swarm has missed a change of the replica count"
 FAILED = "the release failed; restoring the previous version"

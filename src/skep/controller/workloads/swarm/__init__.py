@@ -17,4 +17,5 @@ The other files each add one behaviour that Swarm lacks:
 - `stack_removals.py` tells `docker stack rm` from the loss of one service.
 - `returning_drift.py` reports a field that another tool keeps changing.
 - `memory_kills.py` finds out whether a task was killed for lack of memory.
+- `engine_restarts.py` finds the replicas that a restart of Docker has left down.
 """

@@ -346,7 +346,14 @@ class ServiceActuator:
         tasks = await self._explained(engine, service_status.current_run(*self._live))
         state = service_status.update_state(self.workload.spec, found, tasks)
         self._observed = replace(found, spec=spec, update_state=state)
-        return self._observed, tasks
+        return self._observed, await self._with_interruptions(engine, found, tasks)
+
+    async def _with_interruptions(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+        """Mark the tasks that a restart of Docker has ended. A recorded completion stands."""
+        workload = self.workload
+        if workload.engine_restarts is None or workload.completed_of or left_fields.is_scheduled(found.spec):
+            return tasks
+        return await workload.engine_restarts.marked(workload.cluster, engine, found, workload.spec.restart, tasks)
 
     def _login(self, found: Service | None) -> Login:
         """The login to send with an update, or to create the service with."""
@@ -747,8 +754,11 @@ class ServiceActuator:
         trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
         login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)
         spec = left_fields.unscheduled(spec, found.spec, workload.rendered[FORMAT])
+        is_unfinished = workload.spec.restart.policy != "none" and any(task.interrupted for task in self.tasks)
         try:
-            is_sent = await send_update(engine, found, spec, login, may_rerun=not is_repair, tasks=tasks)
+            is_sent = await send_update(
+                engine, found, spec, login, may_rerun=is_unfinished or not is_repair, tasks=tasks
+            )
         except RecreateRequiredError:
             if not self._may_remove(found):
                 raise

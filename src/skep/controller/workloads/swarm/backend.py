@@ -32,6 +32,7 @@ from skep.controller.workloads.swarm.actuator import (
     is_stopping,
     service_named,
 )
+from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import Readiness, has_unsettled_template
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
@@ -118,6 +119,7 @@ class ServiceBackend:
         keep_log: service_canary.KeepLog | None = None,
         group_images: GroupImages | None = None,
         memory_kills: MemoryKills | None = None,
+        engine_restarts: EngineRestarts | None = None,
         pins: Pins | None = None,
     ) -> None:
         self._readiness = readiness
@@ -138,6 +140,7 @@ class ServiceBackend:
         self._keep_log = keep_log
         self._group_images = group_images
         self._memory_kills = memory_kills
+        self._engine_restarts = engine_restarts
 
     async def resolve(
         self,
@@ -181,6 +184,7 @@ class ServiceBackend:
             awaits_image=bool(loading) and pins_image,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
+            engine_restarts=self._engine_restarts,
             completed_of=record.ledger.completed_of if record.ledger.completed else "",
             returning_drift=self._returning_drift,
             restarted=asked.restarted,

@@ -194,6 +194,7 @@ INTERVAL_S = 30.0
 RETRIES = 3
 
 STOPPED = "the Swarm stopped it; its node may be drained, down or removed"
+CUT_SHORT = "a restart of Docker on its node stopped it"
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +203,7 @@ class TaskCounts:
 
     is_through: the tasks match the spec, regardless of Swarm's update state.
     trouble: the most common error.
-    stranded: replicas are missing because rescheduling used up their restart attempts.
+    stranded: replicas are missing because rescheduling used up their restart attempts, or Docker was restarted.
     doubled: a replica runs several tasks of the newest template.
     crash: the newest crash of the newest release.
     """
@@ -255,7 +256,8 @@ def counted(
     exited, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
     completed = 0 if is_server else len(exited)
     was_stopped = any(t.state not in EXITED_STATES for t in given_up)
-    stranded = was_stopped and spec.mode != "global" and spec.restart.policy != "none"
+    is_cut_short = any(t.interrupted for t in given_up)
+    stranded = (is_cut_short or (was_stopped and spec.mode != "global")) and spec.restart.policy != "none"
     running = sum(t.runs for t in tasks)
     wanted = _wanted(spec, service, tasks, nodes, len(exited) + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
@@ -271,7 +273,7 @@ def counted(
     if server_exit and not (trouble.kind or given_up):
         trouble = Trouble(None, server_exit)
     if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
-        trouble = Trouble(None, STOPPED)
+        trouble = Trouble(None, CUT_SHORT if is_cut_short else STOPPED)
     if spec.restart.once:
         failed = ended.total() - ended["complete"]
         is_through = ended["complete"] >= wanted
@@ -428,7 +430,8 @@ def _not_replaced(
     missing = len(over) if spec.mode == "global" else max(0, spec.count - live)
     failed = [t for t in over if t.state != "complete" or not spec.restart.may_complete]
     completed = [t for t in over if t.state == "complete" and spec.restart.may_complete][:missing]
-    return completed, failed[: missing - len(completed)] if has_restart_limit(spec) else ()
+    final = [t for t in failed if t.interrupted or has_restart_limit(spec)]
+    return completed, final[: missing - len(completed)]
 
 
 def _over_limit(restart: Restart, tasks: Sequence[Task]) -> int:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from skep.controller.workloads.ownership import Owner
+from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
@@ -68,6 +69,7 @@ class ServiceWorkload:
     restarted: Restarted | None = None
     settled: int = 0
     is_server: bool = False
+    engine_restarts: EngineRestarts | None = None
 
     def as_server(self) -> "ServiceWorkload":
         """Mark the workload as a server.

@@ -1,0 +1,81 @@
+"""A Compose file's workers on a Swarm of one node: their security options, and a restart of Docker."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.proxied import IMAGE, ProxiedSkep
+from tests.e2e.stacks.test_outside_swarm import INIT, WAIT
+from tests.e2e.waiting import eventually
+from tests.engines.debian import engine_programs
+from tests.engines.host import host_engine
+from tests.installation.folders import make_folder
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+WORK = "trap 'exit {}' TERM; sleep 9999 & wait"
+
+
+@pytest.fixture(params=["this host's", "newer"])
+def skep(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProxiedSkep]:
+    programs = engine_programs(tmp_path / "programs") if request.param == "newer" else None
+    with host_engine(containerd_store=programs, can_restart=True) as engine:
+        engine.docker(*INIT)
+        skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]})
+        try:
+            skep.start()
+            skep.run("image", "example")
+            yield skep
+        finally:
+            engine.docker("swarm", "leave", "--force")
+            skep.remove()
+
+
+def service(script: str, **policy: int) -> dict[str, object]:
+    return {
+        "image": IMAGE,
+        "entrypoint": ["sh", "-c", script],
+        "healthcheck": {"disable": True},
+        "security_opt": ["no-new-privileges:true", "seccomp=unconfined", "apparmor=unconfined", "label:disable"],
+        "deploy": {"endpoint_mode": "dnsrr", "restart_policy": {"condition": "on-failure", "delay": "1s", **policy}},
+    }
+
+
+def running(skep: ProxiedSkep) -> list[str]:
+    return sorted(name.split(".")[0] for name in skep.engine.docker("ps", "--format={{.Names}}").split())
+
+
+def test_workers_return_and_no_migration_runs_twice(skep: ProxiedSkep, tmp_path: Path) -> None:
+    docker = skep.engine.docker
+    file = make_folder(tmp_path).folder.stacks_path / "shop/compose.yaml"
+    file.parent.mkdir(parents=True)
+    services = {
+        "clean": service(WORK.format(0)),
+        "limited": service(WORK.format(143), max_attempts=1),
+        "migrate": service(WORK.format(0)),
+    }
+    file.write_text(json.dumps({"x-skep": {"compose": True}, "services": services}))
+    output = skep.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", *WAIT, "shop")
+    status = docker("exec", docker("ps", "-qf", "name=shop_clean"), "cat", "/proc/1/status")
+    if docker("version", "--format={{.Server.APIVersion}}") >= "1.44":
+        assert "NoNewPrivs:\t1" in status
+    else:
+        assert "NoNewPrivs:\t0" in status
+        assert "needs Docker Engine 25" in output
+
+    skep.stop()  # so that only Docker knows when the migration has ended
+    docker("stop", docker("ps", "-qf", "name=shop_migrate"))
+    eventually(lambda: docker("service", "ps", "shop_migrate", "--format={{.DesiredState}}"), "Shutdown")
+    skep.engine.restart()
+    eventually(lambda: running(skep), ["shop_limited"])
+    eventually(lambda: docker("service", "ps", "shop_clean", "--format={{.CurrentState}}").split()[0], "Complete")
+    skep.start()
+    eventually(lambda: running(skep), ["shop_clean", "shop_limited"])
+    skep.await_converged()
+
+    skep.engine.restart()
+    eventually(lambda: running(skep), ["shop_clean", "shop_limited"])
+    skep.await_converged()
+    assert len(docker("service", "ps", "-q", "shop_migrate").split()) == 1
