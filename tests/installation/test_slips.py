@@ -187,3 +187,9 @@ def test_a_file_that_exceeds_the_memory_names_the_limit(file: str, command: str,
     Path(file).unlink()
     assert result.code == 1
     assert limit in result.err
+
+
+def test_a_mounted_folder_has_the_same_limit(secrets: Secrets) -> None:
+    Path("stacks/shop" + "/a" * 110).mkdir(parents=True)
+    write(FILE, web("volumes: ['./a:/data']"))
+    assert "a path may be at most 100 folders deep" in faults(secrets)

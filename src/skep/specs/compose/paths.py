@@ -20,7 +20,7 @@ from skep.specs.compose.host import Files, StackFolder
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.objects import DATA_NAME_MAX
 from skep.specs.compose.report import FILES, Place
-from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.shapes import EXTENSION, PATH_DEPTH_MAX, TOO_DEEP, Section
 
 PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".DS_Store")
 """The files that do not make a folder full."""
@@ -177,6 +177,8 @@ class _Replacer:
 
     def _walk(self, use: _Use, below: str, names: Sequence[str]) -> Iterator[str]:
         """The files among the `names` of a folder `below` the path, and in its folders."""
+        if below.count("/") >= PATH_DEPTH_MAX:
+            self._report.abort(use.place, TOO_DEEP)
         for name in (posixpath.join(below, name) for name in names if name not in PLACEHOLDERS):
             self._report.count(FILES, 1, use.place)
             try:

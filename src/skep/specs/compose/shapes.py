@@ -17,6 +17,7 @@ _PROTECTING = ("backup", "database")
 """The keys of `x-skep` that a user would trust to protect data, even if they have no value."""
 
 PATH_DEPTH_MAX = 100
+TOO_DEEP = f"a path may be at most {PATH_DEPTH_MAX} folders deep"
 
 _JOINED_KEY = re.compile(r"(?P<start>x[-_]\w{3,5})(?P<separator>[-_.:/ ])(?P<rest>.*)", re.IGNORECASE)
 _BELONGS = "belongs on a service, a top-level volume, config or secret, or the file"
@@ -131,7 +132,7 @@ class Context:
     def path(self, written: str, place: Place) -> str:
         """Make a path absolute. Raises ValueError if it is too deep."""
         if written.count("/") > PATH_DEPTH_MAX:
-            raise ValueError(f"a path may be at most {PATH_DEPTH_MAX} folders deep")
+            raise ValueError(TOO_DEEP)
         if written.startswith("~"):
             if self.home is None:
                 self.report.warn(place, "can't expand ~ because HOME is not set")
