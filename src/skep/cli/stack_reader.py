@@ -144,17 +144,17 @@ class StackRequestFile(dict[str, str]):
             paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
         )
         self.stack = stack
-        self.old_builds = _old_builds(stack, paths[0])
         spec = StackSpec(
             stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
         )
         self.home = _stack_folder(f"{paths[0]}/{DEFAULT_NAMES[0]}")
+        self.old_builds = _old_builds(stack, self.home)
         super().__init__(name=name, text=request_text(spec))
 
 
-def _old_builds(stack: Stack, path: str) -> list[str]:
-    """The warnings for builds that may lack changes of their source. `path` is the first stack file, or its folder."""
-    if not stack.builds or not (home := _stack_folder(f"{path}/{DEFAULT_NAMES[0]}")):
+def _old_builds(stack: Stack, home: StackFolder | None) -> list[str]:
+    """The warnings for builds that may lack changes of their source."""
+    if not stack.builds or home is None:
         return []
     from skep.cli.old_builds import old_build_warnings  # noqa: PLC0415 - the builder
 
