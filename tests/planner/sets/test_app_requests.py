@@ -57,6 +57,11 @@ def test_only_listed_fields_are_copied(role: AppRole, network: str, volumes: lis
     assert variables.get("SKEP_COMMAND") == (host and 'echo {{"{{"}}.Service.Name}}')
 
 
+def test_a_dump_keeps_its_connection_alive_during_a_long_query() -> None:
+    container = template(replace(COPY, role=AppRole.DUMP))["ContainerSpec"]
+    assert container["Sysctls"] == {"net.ipv4.tcp_keepalive_time": "600"}
+
+
 @pytest.mark.parametrize(
     ("kind", "source", "is_read_only", "is_kept"),
     [
