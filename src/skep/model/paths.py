@@ -13,6 +13,9 @@ from skep.model.spec import WorkloadSpec
 PATH_LABEL = "skep.path"
 """The path, as a label of its config or secret, and in each mount of its volume."""
 
+FOLDER_LABEL = "skep.folder"
+"""The path of a mounted folder, as a further label of the config of each file in it."""
+
 _PREFIX = "path."
 _PLAIN_NAME = re.compile(r"[a-z0-9](?:[a-z0-9_-]*[a-z0-9])?")
 _PLAIN_MAX = 40

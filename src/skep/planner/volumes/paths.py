@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from skep.model.json import list_at, object_at
-from skep.model.paths import PATH_LABEL, mounted_paths
+from skep.model.paths import FOLDER_LABEL, PATH_LABEL, mounted_paths
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
@@ -45,9 +45,13 @@ def _described_volumes(volumes: dict[str, str]) -> Iterator[str]:
 
 
 def _described_files(contents: StackContents) -> Iterator[str]:
+    """A line for each mounted file. The files of a folder have the same one."""
     for kind, objects in (("config", contents.configs), ("secret", contents.secrets)):
         for data in objects:
-            if path := object_at(data.body, "Labels").get(PATH_LABEL):
+            labels = object_at(data.body, "Labels")
+            if folder := labels.get(FOLDER_LABEL):
+                yield f"{folder} becomes configs, which are read-only"
+            elif path := labels.get(PATH_LABEL):
                 yield f"{path} becomes {kind} {data.name}, which is read-only"
 
 
@@ -98,7 +102,7 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
             continue
         old_path = mounted_paths(old).get(before.target, "")
         new_path = mounted_paths(new).get(after.target, "") if after else ""
-        if not (old_path or new_path):
+        if not (old_path or new_path or _has_settings_at(new, before.target)):
             continue
         data = f"volume {before.source}" if before.type == "volume" else before.source
         effect = f"{new.name} would no longer have the data of {data} at {before.target}"
@@ -114,6 +118,11 @@ def _remedy(new: WorkloadSpec, before: Mount, old_path: str, new_path: str) -> s
         return f"To keep the data, mount {before.source} there, or first copy it: {guide}"
     if new_path:
         return f"To keep the data, add {naming_edit(new.stack.stack, new_path, before.source)}"
+    if not old_path:
+        return f"To keep the data, mount a volume with `name: {before.source}` there"
+    if _has_settings_at(new, before.target):
+        edit = naming_edit(new.stack.stack, old_path, before.source)
+        return f"A folder with files becomes configs. To keep the data, mount {old_path} there, and add {edit}"
     if _has_file_at(new, before.target):
         return f"To keep the data, mount {old_path} there, and remove any file of that name from the folder"
     return f"To keep the data, mount {old_path} there again, or a volume with `name: {before.source}`"
@@ -125,6 +134,9 @@ def _of_files(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[PathChange]:
         if _has_file_at(old, target):
             effect = f"{new.name} would get an empty folder in place of its file {target}"
             yield _change(new, effect, f"The file {path} is missing: add it, and check that git does not ignore it")
+        elif _has_settings_at(old, target):
+            effect = f"{new.name} would get an empty folder in place of its files in {target}"
+            yield _change(new, effect, f"{path} has no files: add them, and check that git does not ignore them")
 
 
 def _change(spec: WorkloadSpec, effect: str, remedy: str, volume: str = "") -> PathChange:
@@ -138,6 +150,13 @@ def _mount_at(spec: WorkloadSpec, target: str) -> Mount | None:
 
 def _has_file_at(spec: WorkloadSpec, target: str) -> bool:
     return any(_is_same(file.target, target) for file in (*spec.configs, *spec.secrets))
+
+
+def _has_settings_at(spec: WorkloadSpec, target: str) -> bool:
+    """Whether the target is a folder of configs, as a path with files becomes."""
+    mount = _mount_at(spec, target)
+    has_configs = any(config.target.startswith(f"{posixpath.normpath(target)}/") for config in spec.configs)
+    return has_configs and mount is not None and mount.type == "tmpfs" and mount.read_only
 
 
 def _is_same(target: str, other: str) -> bool:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate, islice
 
 from skep.model.folder import SUFFIX
-from skep.model.paths import PATH_LABEL, path_key
+from skep.model.paths import FOLDER_LABEL, PATH_LABEL, path_key
 from skep.specs.compose.bodies import Namespace, has_several_tasks, is_external
 from skep.specs.compose.builds import written_contexts
 from skep.specs.compose.host import Files, StackFolder
@@ -45,12 +45,14 @@ class _Use:
     """A mount of a path by a service. `path` is written from the stack's folder.
 
     targets: those of all mounts, configs and secrets that the stack file gives the service.
+    folder: the mounted path, if `path` only lies inside it.
     """
 
     service: Section
     mount: Section
     path: str
     targets: frozenset[str]
+    folder: str = ""
 
     @property
     def place(self) -> Place:
@@ -73,7 +75,7 @@ class _Use:
         """The mount of a single file or folder inside this folder."""
         mount = self.mount.without()
         mount.update(source=f"{self.source}/{name}", target=posixpath.normpath(posixpath.join(self.target, name)))
-        return replace(self, mount=mount, path=f"{self.path}/{name}")
+        return replace(self, mount=mount, path=f"{self.path}/{name}", folder=self.path)
 
 
 def replace_paths(namespace: Namespace, folder: StackFolder, files: Files) -> None:
@@ -243,7 +245,9 @@ class _Replacer:
             definition.put("content", "\n", use.place)
         else:
             definition.put("file", use.source, use.place)
-        if self._define(kind, key, definition) != definition:
+        if use.folder:
+            definition["labels"][FOLDER_LABEL] = use.folder
+        if self._define(kind, key, definition).section("labels").get(PATH_LABEL) != use.path:
             self._fail(use, f"needs the key {key}, which the top-level {kind} already have; rename that one")
         reference = Section(use.place, source=key, target=use.target)
         if content and content.startswith(b"#!"):

@@ -16,6 +16,7 @@ from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, needs_of, waves
 from skep.planner.stacks.objects import declared, external
+from skep.planner.stacks.ports import port_remarks
 from skep.planner.volumes.paths import path_notes
 from skep.specs.compose.folder import FolderStack
 
@@ -149,6 +150,7 @@ def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec]) -> list[Rema
     return [
         *as_warnings(map(str, stack.stack.warnings)),
         *warnings_among(stack.spec, specs),
+        *port_remarks(stack.spec),
     ]
 
 
