@@ -73,6 +73,7 @@ class FakeHost:
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
         self.images: dict[str, str] = {}
+        self.checked_ids: set[str] = set()
 
     @property
     def address(self) -> str:
@@ -303,6 +304,11 @@ class FakeHost:
         async with self._operation("image_ids", needs_lock=False):
             self._require(self.state.has_docker, "docker: not found")
         return {image: self.images[image] for image in images if image in self.images}
+
+    async def has_health_check(self, image: str) -> bool:
+        async with self._operation("has_health_check", needs_lock=False):
+            self._require(image in self.images, f"No such image: {image}")
+        return self.images[image] in self.checked_ids
 
     async def rename_image(self, image: str, name: str) -> None:
         async with self._operation("rename_image", needs_lock=False):

@@ -20,9 +20,12 @@ from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.stack_files import read_records, read_stacks
 from skep.model.build_record import BuildRecord
 from skep.model.errors import RefusedError, RejectedError
+from skep.model.json import value_at
+from skep.model.stack import StackService
+from skep.planner.stacks.domains import gap_note
 from tests.engines.git import commit, git
 from tests.fakes.installed_host import FakeHosts
-from tests.installation.folders import make_folder, use_home
+from tests.installation.folders import make_folder, make_old, use_home
 from tests.installation.test_stack_files import FILE, write
 
 A, B = "192.0.2.11", "192.0.2.12"
@@ -110,6 +113,33 @@ async def test_only_a_source_that_is_seen_unchanged_is_up_to_date(project: Proje
     write(project.dockerfile, "one")
     await project.install()
     assert project.last_line == outdated
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_old", "order"),
+    [
+        ("", False, "start-first"),
+        ("healthcheck: {interval: 5s}", False, "start-first"),
+        ("healthcheck: {disable: true}", False, None),
+        ("volumes: [/srv:/srv]", False, None),
+        ("", True, None),
+    ],
+)
+async def test_the_health_check_of_a_built_image_counts(
+    project: Project, keys: str, is_old: bool, order: str | None
+) -> None:
+    def web() -> StackService:
+        return read_stacks(project.secrets.folder, project.secrets)[0].spec.contents.services[0]
+
+    domain = "x-skep: {domain: shop.test, port: 80}"
+    write(project.root / "prod" / FILE, f"services:\n  web: {{build: ../../../shop, {domain}, {keys}}}\n")
+    if is_old:
+        make_old(project.secrets.folder)
+    assert "UpdateConfig" not in web().body
+    project.network.hosts[A].checked_ids.add("one")  # as if an earlier skep had recorded this build
+    await project.install(again=True)
+    assert value_at(web().body, "UpdateConfig", "Order") == order
+    assert bool(gap_note(web(), rolls_back=False)) == (order is None)
 
 
 async def test_a_failed_build_records_nothing(project: Project) -> None:

@@ -31,6 +31,7 @@ class BuildRecord:
     keys: a digest of the service's `build` keys, and of a Dockerfile outside of its context.
     builder: a host's address. time: in UTC, as ISO 8601.
     ignored: paths that the build has taken although git ignores them. Stored only if there are any.
+    healthcheck: the image has a `HEALTHCHECK`. Stored only if so.
     """
 
     tag: str
@@ -40,6 +41,7 @@ class BuildRecord:
     builder: str
     time: str
     ignored: tuple[str, ...] = ()
+    healthcheck: bool = False
 
 
 Records = Mapping[str, BuildRecord]
@@ -56,8 +58,9 @@ def encode_records(records: Records) -> bytes:
     """The content of the file, with a line for each field, so that git can merge the builds of two services."""
     builds = {name: asdict(records[name]) for name in sorted(records)}
     for fields in builds.values():
-        if not fields["ignored"]:
-            del fields["ignored"]
+        for optional in ("ignored", "healthcheck"):
+            if not fields[optional]:
+                del fields[optional]
     return json.dumps({"format": FORMAT, "builds": builds}, indent=2).encode() + b"\n"
 
 
@@ -98,7 +101,11 @@ def _record(name: str, fields: object) -> BuildRecord:
     ignored = fields.get("ignored", [])
     if not isinstance(ignored, list) or not all(isinstance(path, str) for path in ignored):
         raise _invalid(f"is no list of paths. {_RESTORE}", f"{name}.ignored")
-    return BuildRecord(dirty=fields["dirty"], ignored=tuple(ignored), **{key: fields[key] for key in _PATTERNS})
+    healthcheck = fields.get("healthcheck", False)
+    if not isinstance(healthcheck, bool):
+        raise _invalid(f"is neither true nor false. {_RESTORE}", f"{name}.healthcheck")
+    texts = {key: fields[key] for key in _PATTERNS}
+    return BuildRecord(dirty=fields["dirty"], ignored=tuple(ignored), healthcheck=healthcheck, **texts)
 
 
 def _invalid(message: str, path: str = "") -> InvalidError:

@@ -59,6 +59,7 @@ class ServiceOptions:
     port, middlewares: the container's port that the router leads to, and the user's Traefik middlewares on the way.
     hidden: the texts in its commands and labels that come from an encrypted `.env`. They are hidden like variables.
     compose: its file has `x-skep.compose`, and so was read by Compose's rules.
+    image_check: it has a domain, and relies on the `HEALTHCHECK` of its built image.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -87,6 +88,7 @@ class ServiceOptions:
     middlewares: tuple[str, ...] = ()
     hidden: tuple[str, ...] = field(default=(), repr=False)
     compose: bool = False
+    image_check: bool = False
 
     @property
     def is_dumped(self) -> bool:

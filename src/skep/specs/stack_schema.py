@@ -85,6 +85,7 @@ class OptionsPart(Properties):
     middlewares: tuple[Annotated[str, validated_by(middleware_fault)], ...] = ()
     hidden: tuple[str, ...] = ()
     compose: bool = False
+    image_check: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -51,8 +51,11 @@ class Application:
         return output
 
     def record(self, version: str) -> None:
-        """Let the folder name the builds of an earlier version, as a revert of its commit does."""
-        self.site.laptop.write("builds.json", self.records[version])
+        """Record the builds of an earlier version, as a rollback advises. The migration keeps its build."""
+        record = json.loads(self.records[version])
+        current = json.loads((self.site.laptop.folder / "builds.json").read_text())
+        record["builds"]["shop/migrate"] = current["builds"]["shop/migrate"]
+        self.site.laptop.write("builds.json", json.dumps(record, indent=2))
 
     def install(self, *options: str, exits: int = 0) -> str:
         """Write the Compose file, and install the folder."""

@@ -53,7 +53,7 @@ def test_one_command_brings_back_the_version_that_ran(laptop: Laptop) -> None:
         backed_up |= serve_and_back_up(site, "2", first_id=10_000)
         assert backed_up <= Customers(site, ROUTES).stored()
         laptop.skep("stack", "drill", "shop", "--wait")
-        assert len(saved_builds(site)) == 4, "a new Swarm saves its own copy"
+        assert len(saved_builds(site)) == 5, "a new Swarm saves its own copies, also of the kept migration"
 
         laptop.wipe_hosts()
         with phase("saved builds: rebuild on the classic store"):

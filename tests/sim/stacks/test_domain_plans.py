@@ -79,11 +79,12 @@ async def test_plan_warns_of_a_bypass_and_of_an_undefined_middleware(project: Pr
     assert "shop_web also answers on port 8000, without HTTPS and its middlewares" in bypass
     assert "shop.test will answer 404, because no service defines the middleware auth " in middleware
     assert "with a writable volume, each old container stops before" in gap
+    assert "`deploy: {update_config: {order: start-first}}`" in gap
     assert ". A failed release is not rolled back" in gap
     project.web["deploy"]["replicas"] = 1
     assert (await project.send()).notes[2].endswith("is not rolled back, and the service stays down")
     project.web["deploy"]["update_config"] = {"failure_action": "rollback"}
-    assert (await project.send()).notes[2].endswith("before the new one starts")
+    assert (await project.send()).notes[2].endswith("for uploads, never for a database's files")
 
 
 @simulated

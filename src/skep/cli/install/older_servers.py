@@ -35,7 +35,7 @@ def without_new_defaults(stack: FolderStack) -> FolderStack:
 def _older_service(service: StackService) -> StackService:
     backups = tuple((volume, _older_policy(policy)) for volume, policy in service.options.backups)
     whiles = tuple((volume, _older_while(while_)) for volume, while_ in service.options.whiles)
-    return replace(service, options=replace(service.options, backups=backups, whiles=whiles))
+    return replace(service, options=replace(service.options, backups=backups, whiles=whiles, image_check=False))
 
 
 def _older_policy(policy: Policy) -> Policy:

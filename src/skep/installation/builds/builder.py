@@ -234,6 +234,7 @@ class FolderBuilder:
             ids = await host.image_ids([*images.values(), *(due.build.image for due in due_now)])
             if absent := [name for name, image in images.items() if image not in ids]:
                 raise RejectedError(f"{host.address} does not have the image of {', '.join(absent)} after its build")
+            checked = {name for name, image in images.items() if await host.has_health_check(image)}
         except SkepError as error:
             if self._restores:
                 raise  # the other stacks go on
@@ -251,7 +252,8 @@ class FolderBuilder:
                 due.origin.ignored,
             )
             is_same = ids.get(build.image) == ids[images[build.name]]
-            records[build.name] = await self._settle(host, due, new, is_same=is_same)
+            record = await self._settle(host, due, new, is_same=is_same)
+            records[build.name] = due.kept or replace(record, healthcheck=build.name in checked)
         self._save(records)
         return self.has_recorded or any(due.kept for due in due_now)
 

@@ -132,6 +132,9 @@ class Host(Protocol):
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         """The IDs of those images that the host's Engine has, by name."""
 
+    async def has_health_check(self, image: str) -> bool:
+        """Whether an image of the host's Engine has a `HEALTHCHECK`, which may be its base image's."""
+
     async def rename_image(self, image: str, name: str) -> None:
         """Give an image another name in place of this one."""
 

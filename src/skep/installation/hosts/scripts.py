@@ -655,4 +655,9 @@ Docker may lose its overlay networks in that request, until its next restart (se
 
 LIST_IMAGES = "timeout 120 docker image ls --no-trunc --format '{{.Repository}}:{{.Tag}}={{.ID}}'"
 
+FIND_HEALTH_CHECK = """
+config=$(timeout 60 docker image inspect --format '{{json .Config}}' "$image") || exit
+case $config in *'"Test":["CMD'*) echo healthcheck=yes ;; esac
+"""
+
 RENAME_IMAGE = 'timeout 60 docker image tag "$image" "$name" && timeout 60 docker image rm "$image" >/dev/null'

@@ -338,6 +338,10 @@ class SshHost:
         listed = facts.plain_facts(await self._run("list its images", scripts.LIST_IMAGES))
         return {image: listed[image] for image in images if image in listed}
 
+    async def has_health_check(self, image: str) -> bool:
+        found = facts.plain_facts(await self._run("inspect an image", scripts.FIND_HEALTH_CHECK, image=image))
+        return "healthcheck" in found
+
     async def rename_image(self, image: str, name: str) -> None:
         await self._run("rename an image", scripts.RENAME_IMAGE, image=image, name=name)
 

@@ -14,6 +14,7 @@ Start at `reader.py`, which runs these steps:
 2. `service.py` builds the body of each service, and `objects.py` those of the networks, configs and secrets.
 3. `extension.py` reads skep's own settings, under the key `x-skep`. `domains.py` turns one of them into Docker's.
 4. `builds.py` resolves the `build` keys of an installation's services, and supplies their images.
+5. `releases.py` adds the defaults for rollbacks, and those that follow from a build.
 
 Four types occur everywhere:
 

@@ -113,7 +113,7 @@ def with_router(body: JsonObject, options: ServiceOptions, namespace: Namespace)
         **body,
         "Labels": {**labels, **defaults, **router_labels(str(body["Name"]), options)},
         "TaskTemplate": {**object_at(body, "TaskTemplate"), "Networks": _with_proxy(body, namespace)},
-        **_start_first(body),
+        **(start_first(body) if has_health_check(body) else {}),
     }
 
 
@@ -129,9 +129,9 @@ def _with_proxy(body: JsonObject, namespace: Namespace) -> list[Json]:
     return sorted(networks, key=lambda network: str(value_at(network, "Target")))
 
 
-def _start_first(body: JsonObject) -> dict[str, Json]:
+def start_first(body: JsonObject) -> dict[str, Json]:
     """The settings of updates and rollbacks that change, so that the old container serves until the new is healthy."""
-    if not has_health_check(body) or start_first_obstacle(body):
+    if start_first_obstacle(body):
         return {}
     if value_at(body, "UpdateConfig", "Order") == "stop-first":
         return {}

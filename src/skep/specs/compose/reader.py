@@ -20,6 +20,7 @@ from skep.specs.compose.host import Files, Host
 from skep.specs.compose.left_out_ports import leave_out_ports
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.paths import replace_paths
+from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import EXTENSION, Section
@@ -156,6 +157,7 @@ def read_stack(
         backups.policy_of_stack(namespace),
         host.defaults,
     )
+    contents = with_release_defaults(contents, project, built)
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()
     if report.has_compose_key:
