@@ -3,11 +3,12 @@
 import json
 import re
 from collections import Counter
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import KILLED_CODE, WANTED_STATES, Service, Task, Volume
+from skep.model.engine import KILLED_CODE, WANTED_STATES, Container, Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -52,6 +53,8 @@ class Orchestrator:
         self.stopping: dict[str, SimService] = {}
         """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
+        self.unhealthy_images: dict[str, str] = {}
+        """The images whose health check never passes, with its output."""
         self.false_starts = 0
         self.host_login = ""
         """The registry login of skep's host."""
@@ -423,6 +426,7 @@ class Orchestrator:
             if mount.get("Type") == "volume" and (name := mount.get("Source")):
                 labels = (mount.get("VolumeOptions") or {}).get("Labels")
                 node.host.volumes.setdefault(name, Volume(name, labels or {}, wall_s))
+        self._await_check(service, task, container)
         told = _EXIT.search(task.template)
         if restic:
             restic.start(task.id, node.host, container, partial(_process, task), partial(self._exit, service, task))
@@ -436,6 +440,27 @@ class Orchestrator:
         if unaliased(task.image).partition("@")[0] in self.bad_images:
             self._kernel.later(self._kernel.timings.task_fail_s, self._die, service, task)
         self.reconcile()
+
+    def _await_check(self, service: SimService, task: SimTask, container: dict[str, Any]) -> None:
+        """A task is starting until its health check passes."""
+        if self._check_output(task):
+            task.state, task.message, task.started_s = "starting", "starting", None
+            self._kernel.later(_unhealthy_after_s(container), self._end_unhealthy, service, task)
+
+    def _check_output(self, task: SimTask) -> str:
+        return self.unhealthy_images.get(unaliased(task.image).partition("@")[0], "")
+
+    def starting_container(self, id: str) -> Container | None:
+        """The container of a task that waits for its health check."""
+        for task in (task for service in self._services.values() for task in service.tasks):
+            if task.container_id == id and task.state == "starting":
+                shown = Container(id, task.id, task.image, "running", {}, task.since_s, health="starting")
+                return replace(shown, failed_check=self._check_output(task))
+        return None
+
+    def _end_unhealthy(self, service: SimService, task: SimTask) -> None:
+        if task.state == "starting":
+            self._fail(service, task, "failed", "task: non-zero exit (137): dockerexec: unhealthy container")
 
     def _fails_by_chance(self, service: SimService, task: SimTask) -> bool:
         if not self.false_starts:
@@ -537,6 +562,11 @@ class Orchestrator:
 
     def _end_container(self, task: SimTask) -> None:
         task.container_id = ""
+
+
+def _unhealthy_after_s(container: dict[str, Any]) -> float:
+    check = {"StartPeriod": 0, "Interval": 30e9, "Retries": 3} | (container.get("Healthcheck") or {})
+    return float(check["StartPeriod"] + check["Interval"] * check["Retries"]) / 1e9
 
 
 def _is_copy(service: SimService) -> bool:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.planner.releases.changes import Change, Release, Services, rollback_obstacle
+from skep.planner.releases.changes import Change, Reach, Release, Services, data_obstacle, rollback_obstacle
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.stack_service import workload_of
@@ -39,6 +39,29 @@ def revision(**services: dict[str, Any]) -> Services:
 def test_only_a_release_that_holds_no_data_is_rolled_back(services: dict[str, Any], obstacle: str) -> None:
     before = {"web": WEB, "db": DB, "migrate": JOB}
     assert rollback_obstacle(Release(revision(**before), [revision(**(before | services))])) == obstacle
+
+
+@pytest.mark.parametrize(
+    ("services", "reach", "obstacle"),
+    [
+        ({"worker": {"image": "web:2"}}, Reach(), ""),
+        ({"web": {**NEW, "volumes": ["data:/data:ro", "/cache", "/var/run/docker.sock:/d.sock"]}}, Reach(), ""),
+        ({"web": {**NEW, "restart": "no"}}, Reach(), ""),
+        ({"web": {**NEW, "volumes": ["/srv:/srv"]}}, Reach(), "web has changed, and writes a volume"),
+        ({"db": {"image": "db:2"}}, Reach(), "db has changed, and writes a volume"),
+        ({"db": {"image": "db:2"}}, Reach(untouched={"db"}), ""),
+        ({"migrate": {**JOB, "image": "web:2"}}, Reach(), "the job migrate may have changed data"),
+        ({"seed": {"image": "web:2"}}, Reach(jobs={"seed"}), "the job seed may have changed data"),
+        ({"db": None}, Reach(), "db has left the file, and could change data if it ran again"),
+        ({"db": None}, Reach(untouched={"db"}), ""),
+    ],
+)
+def test_only_a_job_or_a_written_volume_prevents_a_rollback(
+    services: dict[str, Any], reach: Reach, obstacle: str
+) -> None:
+    before = {"web": WEB, "db": DB, "migrate": JOB}
+    after = {name: service for name, service in (before | services).items() if service}
+    assert data_obstacle(Release(revision(**before), [revision(**after)]), reach) == obstacle
 
 
 def test_a_failed_deploy_in_between_counts() -> None:

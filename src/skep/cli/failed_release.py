@@ -43,13 +43,19 @@ def _domain_lines(client: Client, workloads: Iterable[View], when: str) -> list[
 
 
 def ways_back(client: Client, stacks: Iterable[View]) -> Iterator[str]:
-    """The commands that roll each stack back, if an earlier deploy of it has succeeded."""
+    """The commands that roll each stack back, if an earlier deploy of it has succeeded.
+
+    A rollback gets no such advice, because a second one could bring back the release that it has left.
+    """
     for stack in stacks:
         try:
             history = client.get(f"/v1/stacks/{quoted(stack['name'])}/history", HISTORY_TIMEOUT_S)
         except CommandError:
             continue
-        if any(revision.get("result") == "succeeded" and revision.get("restorable") for revision in history[1:]):
+        if history and history[0].get("restores"):
+            retry = plain(f"skep stack retry {stack['name']} --wait")
+            yield f"To complete the rollback to generation {history[0]['restores']}, fix the cause, and run `{retry}`."
+        elif any(revision.get("result") == "succeeded" and revision.get("restorable") for revision in history[1:]):
             command = plain(f"skep stack rollback {stack['name']}")
             yield f"To see what a rollback would change, run `{command} --dry-run`. It restores no data."
             yield f"To roll back, run `{command} --wait`."

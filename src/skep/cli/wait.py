@@ -206,6 +206,9 @@ OBJECTS_PER_S = 100
 
 AT_REST = ("Ready", "Stopped")
 
+DATA_NOTICE = "DataNotRolledBack"
+"""The type of the conditions about a release's data. A wait prints each once, at its end."""
+
 NOT_YET_STABLE = "checking that it stays up"
 """The detail of an object that has only just become ready.
 
@@ -219,7 +222,8 @@ class Goal:
 
     count: only the count changed, which also works while paused (W49). own: this command made the change, so the goal
     fails if another change supersedes it. stopped: whether it must be stopped or must run; None accepts either.
-    is_release: the command has started a deploy of a stack.
+    is_release: the command has started a deploy of a stack. is_rollback: that deploy is a rollback.
+    told: the notes of its plan, which the wait does not repeat.
     """
 
     key: str
@@ -229,6 +233,8 @@ class Goal:
     own: bool = False
     stopped: bool | None = None
     is_release: bool = False
+    is_rollback: bool = False
+    told: tuple[str, ...] = ()
 
 
 DELETIONS = frozenset({"removed", "freed"})
@@ -241,9 +247,17 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 
 
 def _goal(change: Mapping[str, Any], count: bool) -> Goal:
-    is_release = bool(change.get("stack")) and change["change"] != "unchanged"
-    gone = change["change"] in DELETIONS
-    return Goal(change["key"], change["generation"], gone, count, own=True, is_release=is_release)
+    plan = change.get("stack") or {}
+    return Goal(
+        change["key"],
+        change["generation"],
+        gone=change["change"] in DELETIONS,
+        count=count,
+        own=True,
+        is_release=bool(plan) and change["change"] != "unchanged",
+        is_rollback=bool(plan.get("restores")),
+        told=tuple(plan.get("notes", ())),
+    )
 
 
 def check_detach(detach: bool, wait: bool) -> None:
@@ -303,12 +317,14 @@ def wait_for(
         else:
             late = f"not done after {duration_text(timeout_s)}"
             messages = {
-                line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}" for line in lines if not line.done
+                line: f"{line.key} {late}: {line.text}{_timeout_hint(goal, line, views)}"
+                for goal, line in zip(wanted, lines, strict=True)
+                if not line.done
             }
             raise _with_output(client, wanted, views, messages)
     for warning in (*urls.unprobed, *(urls.unseen if names_domains else ())):
         print(f"skep: warning: {warning}", file=sys.stderr)
-    _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
+    _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
 
 
@@ -356,17 +372,26 @@ def _warn_if_stopped(views: Iterable[View]) -> None:
             print(f"skep: warning: {view['key']} {what} not run until `{plain(command)}`", file=sys.stderr)
 
 
-def _warn_if_degraded(views: Iterable[View]) -> None:
+def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, View]) -> None:
     """Warn of objects that are Degraded, or whose backups or data need attention.
 
     A service that runs without its data fails no wait, because no deploy can mend that.
     """
-    for view in views:
+    for goal in wanted:
+        view = views[goal.key]
         if (state := shown_state(view)).word == "Degraded":
             print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
         for condition in view["conditions"]:
-            if condition["reason"] in ("BackupsUnread", "DataNotRolledBack"):
+            if condition["reason"] == "BackupsUnread":
                 print(f"skep: warning: {view['key']}: {plain(condition['message'])}", file=sys.stderr)
+        for notice in _data_notices(goal, view):
+            print(f"skep: warning: {notice}", file=sys.stderr)
+
+
+def _data_notices(goal: Goal, view: View) -> list[str]:
+    """The notices about the object's data that the command has not printed with its plan."""
+    messages = (condition["message"] for condition in view["conditions"] if condition["type"] == DATA_NOTICE)
+    return [f"{goal.key}: {plain(message)}" for message in messages if message not in goal.told]
 
 
 def _advice(wanted: Sequence[Goal]) -> str:
@@ -375,7 +400,7 @@ def _advice(wanted: Sequence[Goal]) -> str:
     return f"The change is stored, and goes on as soon as a server is available. Run `{command}` for its result."
 
 
-def _timeout_hint(line: ProgressLine, views: Mapping[str, View]) -> str:
+def _timeout_hint(goal: Goal, line: ProgressLine, views: Mapping[str, View]) -> str:
     """The advice after a stack's timeout: wait again, or roll back if that can help.
 
     A first deploy has nothing to go back to, and a degraded service has broken after a successful one.
@@ -385,6 +410,8 @@ def _timeout_hint(line: ProgressLine, views: Mapping[str, View]) -> str:
         return ""
     view = views[line.key]
     hint = f"\nskep keeps trying. Run `skep wait {line.key}` to wait again"
+    if goal.is_rollback or any(condition["reason"] == "RollingBack" for condition in view["conditions"]):
+        return f"{hint}."
     may_go_back = view["generation"] > 1 and all(member["life"] != "degraded" for member in view["members"])
     return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
 
@@ -431,8 +458,7 @@ def _with_output(
         times = (_released_s(client, goal.key, goal.generation), _released_s(client, f"workload/{workload}", math.inf))
         return min((time_s for time_s in times if time_s is not None), default=0.0)
 
-    conditions = ((key, condition) for key in sorted(keys) for condition in views[key]["conditions"])
-    notes = [f"{key}: {plain(note['message'])}" for key, note in conditions if note["reason"] == "DataNotRolledBack"]
+    notes = [notice for goal in wanted if goal.key in keys for notice in _data_notices(goal, views[goal.key])]
     return CommandError("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s), *notes]))
 
 
@@ -476,7 +502,8 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Progress
     """
     if view is None:
         return ProgressLine(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
-    state = state_of(view)
+    conditions = [condition for condition in view["conditions"] if condition["type"] != DATA_NOTICE]
+    state = state_of({**view, "conditions": conditions})
     undone = _rollback_reason(goal, view)
     if undone and not (goal.gone or goal.stopped):
         return _rolled_back(view, undone)

@@ -538,8 +538,14 @@ def read_use(answer: StatsAnswer) -> Compute:
     return Compute(nano_cpus, max(0, answer.memory_stats.usage - cache))
 
 
+class _CheckAnswer(Struct, rename="pascal"):
+    exit_code: int = 0
+    output: str = ""
+
+
 class _HealthAnswer(Struct, rename="pascal"):
     status: str = ""
+    log: list[_CheckAnswer] | None = None
 
 
 class _StateAnswer(Struct, rename="pascal"):
@@ -603,7 +609,14 @@ def read_inspected(answer: InspectAnswer) -> Container:
         volumes=_volumes(answer.mounts),
         started_s=unix_s(state.started_at),
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
+        failed_check=_failure_of(state.health.log[-1]) if state.health and state.health.log else "",
     )
+
+
+def _failure_of(check: _CheckAnswer) -> str:
+    if not check.exit_code:
+        return ""
+    return check.output.strip() or f"exit code {check.exit_code}"
 
 
 def _bound(ports: Mapping[str, list[_Binding] | None]) -> Iterable[tuple[int, int, str]]:

@@ -241,6 +241,7 @@ class Container:
     image, image_id: the image's name and ID at creation.
     oom_killed: the kernel killed it for lack of memory. None in a list, which does not tell.
     started_s: the Unix time of its last start. 0 in a list, and if it has never run.
+    failed_check: the output of its last health check, or else its exit code, if that has failed. Empty in a list.
     """
 
     id: str
@@ -259,6 +260,7 @@ class Container:
     oom_killed: bool | None = None
     volumes: tuple[VolumeUse, ...] = ()
     started_s: float = field(default=0.0, compare=False)
+    failed_check: str = field(default="", repr=False, compare=False)
 
 
 KILLED_CODE = 137

@@ -8,7 +8,7 @@ Records are stored under their field names, so renaming a field breaks existing 
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from typing import Literal
@@ -199,6 +199,7 @@ class Observed:
     beside: a message about unmanaged containers that have the object's name, if any.
     heard_s: how long skep has been observing the object, ignoring short outages.
     deployed_elsewhere: a message if another tool has taken over a stack's service.
+    failing_check: a message if a container of a service has been waiting for its health check for a while.
     images_missing: a message if some `Images` of a group cannot be copied to its machines.
     promotable: hosts of a managers' group that are still workers. They are no members yet.
     awaited: listed hosts that another group has to hand over first, each with that group.
@@ -216,6 +217,7 @@ class Observed:
     beside: str = ""
     heard_s: float = math.inf
     deployed_elsewhere: str = ""
+    failing_check: str = field(default="", kw_only=True)
     images_missing: str = ""
     promotable: frozenset[str] = frozenset()
     awaited: tuple[tuple[str, str], ...] = ()
@@ -665,6 +667,8 @@ class Deploy:
     guarded: the domains that answered before it, or before the failed release that it follows.
     undoes_if_safe: a failure is rolled back if that can harm no data, even without `rollback_on_failure`.
     blameless: it has failed for a silent domain that it may not have caused, and is not rolled back.
+    cannot_undo: the reason why its failure was not rolled back, if that was asked for. The decision is final.
+    kept_jobs: the jobs that a rollback leaves alone, whatever their result. Once it has succeeded, the unfinished ones.
     """
 
     succeeded: bool = False
@@ -687,6 +691,8 @@ class Deploy:
     blameless: bool = False
     set_services: tuple[str, ...] = ()
     later_set_id: str = ""
+    cannot_undo: str = ""
+    kept_jobs: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

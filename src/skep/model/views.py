@@ -33,7 +33,7 @@ class MemberView:
     The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
     waiting, deploying, ready, completed, degraded, failed, taken-over (by another tool), removing, orphaned (no longer
     in the stack file), or unmanaged (has the stack's label, but skep never deployed it).
-    After a user's stop, it is stopping or stopped.
+    After a user's stop, it is stopping or stopped. An unfinished job that a rollback has left alone is kept.
     """
 
     id: str
@@ -138,6 +138,7 @@ class RevisionView:
     For a stack, `changed` summarises the plan of the deploy. `result` is succeeded, failed, deploying, paused or
     incomplete (replaced before it ended). It is empty for deletions, and if skep no longer knows it. `image` is that of
     a workload. `restorable`: a rollback to this revision is possible, and would change more than the count.
+    `restores` is the generation that a stack's rollback returns to, or 0.
     """
 
     generation: int
@@ -151,6 +152,7 @@ class RevisionView:
     result: str = ""
     image: str = ""
     restorable: bool = False
+    restores: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,12 +81,14 @@ class StackOwner:
     """The stack that owns a workload, and its generation that last wrote it. A rollback also sets the `image`.
 
     `created_in`: the generation that created the service, or 0 if the service was adopted.
+    `failure`: the reason why this generation has given the service its previous spec and `image` again, if it has.
     """
 
     stack: str
     generation: int
     image: ServiceImage | None = None
     created_in: int = 0
+    failure: str = ""
 
 
 @dataclass(frozen=True, slots=True)

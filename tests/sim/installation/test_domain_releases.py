@@ -1,6 +1,7 @@
 """Releases of services with domains, from an install's folder and by hand."""
 
 import asyncio
+import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -16,6 +17,7 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.server import files_of
 from skep.cli.wait import Goal, wait_for
 from skep.model.spec import Key
+from tests.installation.folders import make_old
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError, Laptop, laptop
 
@@ -125,7 +127,7 @@ def test_a_release_with_data_stays_and_names_the_commands(site: Site) -> None:
     site.release("1", others={"db": DATABASE})
     changed = {"db": {**DATABASE, "image": "web:2"}}
     failure = site.failure("deaf", others=changed)
-    assert "(not rolled back: db has changed, and has a volume)" in failure
+    assert "(not rolled back: db has changed, and writes a volume)" in failure
     assert ("Now, " in failure, f"{DOMAIN}  does not answer: HTTP 502" in site.last_lines()) == (False, True)
     assert failure.endswith("To roll back, run `skep stack rollback shop --wait`.")
     # A rollback of the next attempt would take the database back too.
@@ -142,8 +144,17 @@ def test_a_change_of_another_service_must_keep_the_domain_answering(site: Site) 
     site.release("1")
     site.write("1", others={"api": {"image": "web:2"}})
     site.sim.url_probes.sites[site.url] = lambda: 500 if site.swarm.services.find("shop_api") else 200
-    with pytest.raises(CommandError, match=r"HTTP 500 \(not rolled back: api has changed, and has no domain\)"):
+    with pytest.raises(CommandError, match=r"was rolled back.*HTTP 500"):
         site.laptop.install()
+
+
+def test_the_old_defaults_roll_back_only_services_with_a_domain(site: Site) -> None:
+    make_old(site.laptop.folder)
+    shutil.rmtree(site.laptop.folder.stacks_path / "proxy")  # it runs on, with the new defaults
+    site.release("1")
+    assert site.failure("crash8").startswith("stack/shop was rolled back")
+    failure = site.failure("crash8", others={"api": {"image": "web:2"}})
+    assert "(not rolled back: api has changed, and has no domain)" in failure
 
 
 def test_a_domain_without_dns_fails_no_install(site: Site, capsys: pytest.CaptureFixture[str]) -> None:

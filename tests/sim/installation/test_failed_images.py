@@ -19,9 +19,8 @@ pytestmark = pytest.mark.slow
 
 def fail_and_roll_back(laptop: Laptop, image: str) -> None:
     laptop.project.sim.world.mark_bad(image)
-    with pytest.raises(CommandError, match="stack/shop"):
+    with pytest.raises(CommandError, match="stack/shop was rolled back"):
         laptop.install()
-    laptop.roll_back()
 
 
 def test_a_tag_that_has_failed_is_a_warning_until_it_succeeds(laptop: Laptop) -> None:

@@ -41,6 +41,7 @@ from skep.controller.workloads.ownership import OwnerProbes
 from skep.controller.workloads.swarm.actuator import Timers
 from skep.controller.workloads.swarm.backend import ServiceBackend
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
+from skep.controller.workloads.swarm.failing_checks import FailingChecks
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
@@ -183,6 +184,7 @@ class Objects:
             core.client_logins,
             core.catalog,
             timers,
+            FailingChecks(core.node_engines.of_node, world.clock),
         )
         services = ServiceBackend(
             core.topology,

@@ -14,7 +14,7 @@ from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.stack_history import retried, rollback_target, rotated_objects
+from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
@@ -23,6 +23,7 @@ from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.trials import Trials
+from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
@@ -129,7 +130,12 @@ class StackKind(KindHandler):
         )
         check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(
-            status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback, self._transfers.of
+            status.views_of,
+            status.spec_changed,
+            self._logs.keep_last_failure,
+            check_rollback,
+            self._transfers.of,
+            lambda key: tasks_of(parts.observations.seen(key)),
         )
         self._reconciler = StackReconciler(
             parts.catalog,
@@ -185,6 +191,8 @@ class StackKind(KindHandler):
     async def retried(self, document: SpecDocument) -> Update:
         spec, deploy = retried(document)
         await self.requests.admit_retry(spec, deploy)
+        if current_deploy(document).undoes_if_safe and spec.contents.defaults.rolls_back_if_safe:
+            deploy = Deploy(undoes_if_safe=True)
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.controller.repository.revisions import image_change, revision_to
+from skep.controller.repository.revisions import image_change, is_automatic, revision_to
 from skep.model.backup_policy import StackPolicy
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.phrases import DEPLOYED_OUTSIDE
@@ -63,6 +63,21 @@ def successful(document: SpecDocument) -> list[Revision]:
     return [revision for revision in earlier if revision.deploy and revision.deploy.succeeded]
 
 
+def good_releases(document: SpecDocument) -> list[Revision]:
+    """Like `successful`, but without the releases that a rollback has left, even if that rollback has failed."""
+    left = left_generations(document)
+    return [revision for revision in successful(document) if revision.generation not in left]
+
+
+def left_generations(document: SpecDocument) -> set[int]:
+    """The generations between each rollback and its target. A rollback that was itself left does not count."""
+    left: set[int] = set()
+    for revision in since_deletion(document):
+        if revision.deploy and revision.deploy.restores and revision.generation not in left:
+            left.update(range(revision.deploy.restores + 1, revision.generation))
+    return left
+
+
 def is_deploy_open(document: SpecDocument) -> bool:
     """Whether the stack's newest deploy waits or is under way, and needs no user to go on."""
     deploy = current_deploy(document)
@@ -107,7 +122,11 @@ def _services_differ(*both: StackContents) -> bool:
 
 
 def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
-    """Return the revision `generation`, or else the last successful deploy that differs from the running one."""
+    """Return the revision `generation`, or else the last successful deploy that differs from the running one.
+
+    A release that a rollback has left is skipped. Only right after a successful rollback does another one undo it, as
+    in Docker.
+    """
     if generation is not None:
         kept = [str(entry.generation) for entry in document.history]
         if str(generation) not in kept:
@@ -120,7 +139,8 @@ def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
             )
         return revision
     deploy = current_deploy(document)
-    for revision in successful(document):
+    undone = successful(document)[:1] if deploy.restores and deploy.succeeded and not is_automatic(document) else []
+    for revision in (*undone, *good_releases(document)):
         is_restored = revision.generation == deploy.restores
         if not deploy.succeeded or (not is_restored and differs(revision, document, deploy.images)):
             return revision

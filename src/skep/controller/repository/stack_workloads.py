@@ -68,6 +68,7 @@ class OwnedWorkloads:
             spec = wanted.get(name) or spec_of(owned[name].spec)
             assert isinstance(spec, WorkloadSpec)
             generation = stored.owner.generation if stored and stored.owner else 0
+            failure = stored.owner.failure if stored and stored.owner and generation == stack.generation else ""
             if stored and current_deploy(stack).restores and is_kept(stored):
                 generation = stack.generation  # Writing it again would retry a failed job.
             facts.append(
@@ -82,6 +83,8 @@ class OwnedWorkloads:
                     claims=_claims(spec),
                     unchanged=stored is not None and spec_of(stored.spec) == spec,
                     stop=stored.stopped if stored and not stored.removed else None,
+                    restored_after=failure,
+                    is_kept_job=name in current_deploy(stack).kept_jobs,
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
                 )
             )

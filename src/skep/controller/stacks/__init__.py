@@ -18,8 +18,8 @@ The reconcile, in `reconciler.py`, with the decisions of `planner/stacks/deploy.
 2. *Gates* hold the deploy until earlier work is done, such as the backup of `before_release.py`.
 3. Each service's workload is written when its turn has come. It records the stack's generation, so a new leader
    continues where the last one stopped.
-4. A failed deploy can return to the last successful one. `rollbacks.py` builds that spec, and `outside_deploys.py`
-   adds deploys of other tools to the history.
+4. A failed deploy can return to the last successful one, as `failed_releases.py` decides. `rollbacks.py` builds that
+   spec, and `outside_deploys.py` adds deploys of other tools to the history.
 
 `views.py` builds the status. `changed_volumes.py` finds volumes that keep old settings, `service_changes.py` deploys a
 new tag or count without the files, and `deliveries.py` remembers which files an installation last sent.

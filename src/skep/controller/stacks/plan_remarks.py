@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from skep.controller.repository.stack_history import since_deletion
 from skep.controller.stacks.objects import contents_of
+from skep.controller.stacks.rollbacks import rollback_remarks
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -22,6 +23,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
     return [
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey, services),
+        *rollback_remarks(survey),
         *_open_ports(survey, services),
     ]
 

@@ -20,15 +20,17 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import attribution, is_automatic, paused_by, stopped_by
 from skep.controller.repository.specs import Author, SpecCatalog
-from skep.controller.repository.stack_history import adopts, current_deploy, differs, stack_of, successful
+from skep.controller.repository.stack_history import adopts, current_deploy, differs, good_releases, stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.stacks.cluster import StackClusters
+from skep.controller.stacks.failed_releases import asks_for_rollback, obstacle_of, release_of, serving_spec
 from skep.controller.stacks.rollbacks import restored
-from skep.controller.stacks.trials import Trials, release_of
+from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
+from skep.model.engine import Task
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
@@ -36,8 +38,7 @@ from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
-from skep.planner.releases.changes import NO_SUCCESS
-from skep.planner.stacks.before_release import settles_data
+from skep.planner.stacks.before_release import saved_note, settles_data
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
     OPEN,
@@ -85,6 +86,7 @@ class WorkloadAccess:
     keep_last_failure: saves the output of its failed container, before a rollback removes it.
     check_rollback: the faults of a stack's stored rollback. Raises NotReadyError while its cluster is unreachable.
     transfers: the backups and restores of a stack, by its name.
+    tasks: those of a Swarm service, as last observed.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
@@ -92,6 +94,7 @@ class WorkloadAccess:
     keep_last_failure: Callable[[str], Awaitable[None]]
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
     transfers: Callable[[str], StackTransferRecord]
+    tasks: Callable[[Key], Sequence[Task]]
 
 
 @dataclass(slots=True)
@@ -211,14 +214,16 @@ class StackReconciler:
             await self._mark_failed_services(document, plan)
         document = await self._note_late_failures(document, check.cluster, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
-            deploy = replace(deploy, failed=True, blameless=plan.is_blameless)
+            deploy = replace(deploy, failed=True, blameless=plan.is_blameless, cannot_undo=facts.cannot_undo)
             document = await self._catalog.set_deploy(document, deploy, self._records.term)
         may_roll_back = plan.failure and not (deployed_elsewhere(facts) or facts.awaits_start or facts.gated.failure)
         if may_roll_back and await self._roll_back(document, facts, plan.failure):
             return ReconcileResult(0.0)
+        if plan.failure and await self._restore_specs(document, facts, plan):
+            return ReconcileResult(0.0)
         await self._act(document, check, plan)
         if plan.ready and not facts.awaits_start:
-            record = await self._finish_deploy(document, record, check, facts)
+            record = await self._finish_deploy(document, record, check, facts, plan)
         await self._records.write(replace(record, observed_generation=document.generation, conditions=plan.conditions))
         for event in new_events(facts, plan):
             self._event_log.report(key, event.reason, event.message)
@@ -359,10 +364,10 @@ class StackReconciler:
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = await self.owned.facts(document, cluster, owned, views)
         generation, gated = self._gated.get(document.key, (0, OPEN))
-        has_no_target = stack_of(document.spec).rollback_on_failure and not any(successful(document))
         facts = StackFacts(
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
             data_note=deploy.data_note,
+            backup_note=saved_note(deploy),
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
@@ -375,14 +380,17 @@ class StackReconciler:
             stopped=document.stopped is not None,
             succeeded=deploy.succeeded,
             restores=deploy.restores,
-            cannot_undo=NO_SUCCESS if has_no_target else "",
             undone=document.history[0].why if is_automatic(document) else "",
             conditions=_conditions_of(document, record),
         )
-        if not self._trials.applies(document):
+        has_trial = self._trials.applies(document)
+        is_asked = asks_for_rollback(document, has_trial=has_trial)
+        if not (has_trial or is_asked):
             return facts
         release = release_of(document, cluster, await self._images(document))
-        return await self._trials.judged(document, cluster, facts, release)
+        if is_asked:
+            facts = replace(facts, cannot_undo=obstacle_of(document, release, services, records))
+        return await self._trials.judged(document, cluster, facts, release) if has_trial else facts
 
     async def _images(self, document: SpecDocument) -> tuple[ServiceImage, ...]:
         """The images that the declared services are pinned to now."""
@@ -488,7 +496,8 @@ class StackReconciler:
         for name, workload in (await self.owned.of(document.key.name)).items():
             state = plan.services[name].state
             is_marked = current_deploy(workload).failed
-            is_reached = workload.owner is not None and workload.owner.generation == document.generation
+            owner = workload.owner
+            is_reached = owner is not None and owner.generation == document.generation and not owner.failure
             has_recovered = is_marked and state in UP
             has_newly_failed = not is_marked and state is ServiceState.FAILED
             if is_reached and (has_recovered or has_newly_failed):
@@ -509,14 +518,14 @@ class StackReconciler:
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
     async def _roll_back(self, document: SpecDocument, facts: StackFacts, failure: str) -> bool:
-        """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""
+        """Return to the last good release, if that is asked for and possible."""
         spec = stack_of(document.spec)
-        target = next(iter(successful(document)), None)
+        target = next(iter(good_releases(document)), None)
         failed = current_deploy(document)
-        is_asked = spec.rollback_on_failure or (failed.undoes_if_safe and self._trials.applies(document))
+        is_asked = asks_for_rollback(document, has_trial=self._trials.applies(document))
         if not is_asked or facts.cannot_undo or failed.blameless:
             return False
-        if document.paused or failed.restores or target is None:
+        if document.paused or target is None:
             return False
         if not differs(target, document, await self._images(document)):
             return False
@@ -530,8 +539,49 @@ class StackReconciler:
         self._event_log.report(after.key, "RolledBack", "; ".join(filter(None, told)))
         return True
 
+    async def _restore_specs(self, document: SpecDocument, facts: StackFacts, plan: StackPlan) -> bool:
+        """Give a failed service the spec that all its containers still run. Returns whether there was one."""
+        if document.paused or not stack_of(document.spec).contents.defaults.restores_serving_specs:
+            return False
+        owned = await self.owned.of(document.key.name)
+        taken_over = deployed_elsewhere(facts)
+        for service in facts.services:
+            status = plan.services[service.name]
+            has_failed = status.state is ServiceState.FAILED and service.generation == document.generation
+            if not has_failed or service.restored_after or service.name in taken_over:
+                continue
+            workload = owned[service.name]
+            record = await self._records.peek(workload.key)
+            if serving := serving_spec(service, workload, record, self._workloads.tasks(workload.key)):
+                stack = document.key.name
+                owner = StackOwner(stack, document.generation, serving.image, service.created_in, status.detail)
+                await self._restore_spec(document, workload, serving.text, owner)
+                return True
+        return False
+
+    async def _restore_spec(
+        self, document: SpecDocument, workload: SpecDocument, text: bytes, owner: StackOwner
+    ) -> None:
+        """Store the spec and the failure in one write, so that the healthy service never counts as a success."""
+        why = f"the previous spec, because generation {document.generation} of {document.key} failed"
+        author = Author(AUTHOR, self._clock.wall_s(), why, document.spec_ms)
+        async with self._lock(document.key):
+            await self._require_current(document)
+            after = await self._catalog.write(
+                workload.key,
+                text,
+                author,
+                uid=workload.uid,
+                adopt=workload.adopt,
+                resolve=True,
+                only=workload.generation,
+                owner=owner,
+                term=self._records.term,
+            )
+        self._report_change("configured", after)
+
     async def _finish_deploy(
-        self, document: SpecDocument, record: Record, check: _ClusterCheck, facts: StackFacts
+        self, document: SpecDocument, record: Record, check: _ClusterCheck, facts: StackFacts, plan: StackPlan
     ) -> Record:
         """Remove unused objects, and store the images of a successful deploy for rollbacks.
 
@@ -550,7 +600,8 @@ class StackReconciler:
                 record = replace(record, begun=generation)
         if not facts.succeeded:
             deploy = replace(current_deploy(document), succeeded=True, images=await self._images(document))
-            await self._catalog.set_deploy(document, deploy, self._records.term)
+            unfinished = tuple(name for name, status in plan.services.items() if status.state is ServiceState.KEPT)
+            await self._catalog.set_deploy(document, replace(deploy, kept_jobs=unfinished), self._records.term)
         return replace(record, settled=generation)
 
     async def _finish_deletion(self, document: SpecDocument) -> ReconcileResult:
@@ -613,5 +664,6 @@ class StackReconciler:
         owned = await self.owned.of(document.key.name)
         deployed = {name: one for name, one in owned.items() if one.owner and one.owner.generation == facts.generation}
         scaled = (name for name, one in deployed.items() if name in wanted and one.spec != to_json(wanted[name]))
-        reasons += [f"service {name} was scaled" for name in scaled]
+        failed = {service.name for service in facts.services if service.restored_after}
+        reasons += [f"service {name} was scaled" for name in scaled if name not in failed]
         return tuple(reasons)

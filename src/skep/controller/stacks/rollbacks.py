@@ -7,13 +7,16 @@ adopted, so each deploy stores these services as it found them.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_history import left_generations, stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.actuator import without_drains
+from skep.model.builds import is_build
 from skep.model.engine import PinnedImage, is_job
+from skep.model.folder import BUILDS_FILE
 from skep.model.json import object_at
+from skep.model.remarks import Remark
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
@@ -79,7 +82,37 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
     contents = _with_objects(contents, contents_of(document.history))
     spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
     note = data_note(spec.name, spec.contents.backup, document.history, target.generation)
-    return spec, Deploy(restores=target.generation, images=tuple(images.values()), data_note=note)
+    jobs = _kept_jobs(document, running)
+    return spec, Deploy(restores=target.generation, images=tuple(images.values()), data_note=note, kept_jobs=jobs)
+
+
+def _kept_jobs(document: SpecDocument, running: Mapping[str, SpecDocument]) -> tuple[str, ...]:
+    """The jobs with `rollback: keep` whose result does not count for a rollback."""
+    if not stack_of(document.spec).contents.defaults.keeps_jobs:
+        return ()
+    awaited = {name for contents in contents_of(document.history) for name in contents.awaited}
+    kept = {name: spec_of(workload.spec) for name, workload in running.items() if is_kept(workload)}
+    one_shots = {name for name, spec in kept.items() if isinstance(spec, WorkloadSpec) and spec.restart.is_one_shot}
+    return tuple(sorted(kept.keys() & (awaited | one_shots)))
+
+
+def rollback_remarks(survey: StackSurvey) -> Iterator[Remark]:
+    """The lines of a rollback's plan about its target, its kept jobs, and the builds that the folder still names."""
+    rollback = survey.rollback
+    before = survey.before
+    if rollback is None or before is None or before.fault:
+        return
+    if rollback.restores in left_generations(before):
+        yield Remark.warning(f"this brings back generation {rollback.restores}, which an earlier rollback has left")
+    if rollback.kept_jobs:
+        yield Remark(f"these jobs stay as they are, and do not run again: {', '.join(rollback.kept_jobs)}")
+    images = {service.name: image_of(service.body) for service in survey.spec.contents.services}
+    left = {service.name: image_of(service.body) for service in stack_of(before.spec).contents.services}
+    if built := [name for name, image in left.items() if is_build(image) and images.get(name, image) != image]:
+        yield Remark(
+            f"the next change of this stack deploys the builds in {BUILDS_FILE}. Before that, revert its entries for "
+            f"{', '.join(built)}, or build a corrected source"
+        )
 
 
 def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Mapping[str, SpecDocument]) -> StackSpec:

@@ -6,22 +6,21 @@
 import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import takewhile
 
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of, successful
-from skep.controller.repository.stack_workloads import wanted_workloads, workload_key
+from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.repository.stack_workloads import workload_key
 from skep.model.spec import Key, Kind
-from skep.model.state import Deploy, Exit, ServiceImage
+from skep.model.state import Deploy, Exit
 from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.members import is_current
-from skep.planner.releases.changes import Change, Release, rollback_obstacle
+from skep.planner.releases.changes import Change, Release
 from skep.planner.releases.trials import Candidate, TrialFacts, TrialTimes, advanced, is_guarded, judge_trial
 from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts, halt_of
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Clock
-from skep.store.documents import SpecDocument, readable
+from skep.store.documents import SpecDocument
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,18 +48,6 @@ class _Memory:
     times: TrialTimes = field(default_factory=TrialTimes)
     calm_s: float = 0.0
     behind: Sequence[Key] = ()
-
-
-def release_of(document: SpecDocument, cluster: str, images: Collection[ServiceImage]) -> Release:
-    """The stack's revisions since its last success. `images` are those that its services are pinned to now."""
-    last = next(iter(successful(document)), None)
-    later = takewhile(lambda revision: revision is not last and not revision.removed, readable(document.history))
-    since = [wanted_workloads(revision.spec, cluster) for revision in later]
-    if last is None or last.deploy is None:
-        return Release({}, since)
-    ran = {image.service: image.identity for image in last.deploy.images}
-    moved = {image.service for image in images if ran.get(image.service, image.identity) != image.identity}
-    return Release(wanted_workloads(last.spec, cluster), since, moved | {*last.deploy.failed_later})
 
 
 class Trials:
@@ -97,7 +84,7 @@ class Trials:
         return OPEN
 
     async def judged(self, document: SpecDocument, cluster: str, facts: StackFacts, release: Release) -> StackFacts:
-        """Add the state of the trial to the facts, and the reason why a failure would not be rolled back."""
+        """Add the state of the trial to the facts."""
         deploy = current_deploy(document)
         changes = release.changes()
         domains = _with_domains(document)
@@ -105,7 +92,9 @@ class Trials:
         behind = await self._behind_proxy(document, cluster) if proxies else []
         memory = self._memory(document)
         memory.behind = behind
-        running = [service for service in facts.services if service.declared and not service.stop]
+        running = [
+            service for service in facts.services if service.declared and not (service.stop or service.is_kept_job)
+        ]
         settled = {service.name for service in running if _has_converged(service, facts)}
         backends = [service for service in running if service.name not in domains]
         if any(_is_out(service) or service.name in changes.keys() - settled for service in backends):
@@ -123,10 +112,7 @@ class Trials:
         found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s)
         memory.times = advanced(memory.times, found)
         services = _with_untried(facts.services, changes.keys() & domains.keys())
-        facts = replace(facts, services=services, trial=judge_trial(found, memory.times))
-        if deploy.undoes_if_safe and not stack_of(document.spec).rollback_on_failure:
-            return replace(facts, cannot_undo=rollback_obstacle(release))
-        return facts
+        return replace(facts, services=services, trial=judge_trial(found, memory.times))
 
     def hurry(self, stack: Key, service: str) -> None:
         """Have the domains that a service on trial waits for probed without the usual pause."""

@@ -38,7 +38,7 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
         converged = converged and all(one.view.stopped and one.view.converged for one in facts.services if one.view)
     return replace(
         view,
-        desired=wanted_count(facts),
+        desired=wanted_count(facts, plan),
         current=len(workloads),
         ready=ready_count(facts, plan),
         outdated=sum(not row.current for row in rows),

@@ -48,6 +48,7 @@ def history_view(
             "" if revision.removed else result,
             _image(revision) if document.key.kind is Kind.WORKLOAD else "",
             newer is not None and _is_restorable(document, revision),
+            revision.deploy.restores if revision.deploy else 0,
         )
 
     # Each revision comes with its newer and its older neighbour.

@@ -20,6 +20,7 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.explain.messages import (
+    CHECK_FAILING,
     DEPLOYED_ELSEWHERE,
     HALTED,
     REMOVING,
@@ -185,12 +186,20 @@ def conditions(
         if volume.type is ConditionType.WAITING_FOR_VOLUME:  # the reason why Swarm finds no node
             stated = [c for c in stated if c.type is not ConditionType.UNPLACEABLE]
         stated.append(Condition(volume.type, True, volume.reason, volume.text))
+    stated += _failing_check(observed, stated)
     if observed.drifted:
         stated.append(Condition(ConditionType.DRIFTED, True, *observed.drifted))
     if desired.undone:
         stated.append(Condition(ConditionType.ROLLED_BACK, True, "RollFailed", desired.undone))
     since = {c.type: (c.status, c.since_s) for c in before}
     return tuple(replace(c, since_s=_since(c, since.get(c.type), wall_s)) for c in stated)
+
+
+def _failing_check(observed: Observed, stated: Iterable[Condition]) -> list[Condition]:
+    """The wait for a health check, unless the object has another reason to wait."""
+    if not observed.failing_check or any(condition.type is ConditionType.WAITING for condition in stated):
+        return []
+    return [Condition(ConditionType.WAITING, True, CHECK_FAILING, observed.failing_check)]
 
 
 def _is_torn_down(desired: Desired, ledger: Ledger) -> bool:

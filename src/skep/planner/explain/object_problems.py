@@ -77,6 +77,7 @@ class ObjectFacts:
     deadline: skep's response if the rollout makes no more progress.
     blocked: only a user can end its hold.
     stable: all members have been healthy for long enough to end a crash loop.
+    is_rolled_back: its stack was rolled back, so the files may still have the release that was left.
     scaling: only its count has changed since it was last complete.
     restarting: its generation is a restart.
     vanished: its service was removed together with the rest of its stack.
@@ -97,6 +98,7 @@ class ObjectFacts:
     blocked: bool = False
     stable: bool = False
     can_roll_back: bool = False
+    is_rolled_back: bool = False
     scaling: bool = False
     restarting: bool = False
     vanished: bool = False
@@ -291,6 +293,13 @@ SIDE_RULES = {
         "skep stack backups {name}",
         "",
     ),
+    "DataMayBeMigrated": Rule(
+        AT_ONCE,
+        "its failed release may have migrated data",
+        "Check the application. Then deploy a corrected stack, or roll back.",
+        "skep stack history {name}",
+        "",
+    ),
     "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
     "RemovedElsewhere": Rule(
         AT_ONCE,
@@ -391,7 +400,8 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     is_on_trial = any(
         service.life == "deploying" and service.health == "healthy" for service in view.members
     )  # as between crashes
-    if not (view.stopped or has_failed or is_on_trial):
+    is_explained = (has_failed or is_on_trial) and "SpecRestored" not in stated  # a restored workload is well
+    if not (view.stopped or is_explained):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 
@@ -462,7 +472,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
-    for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DriftReturns"}):
+    for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns"}):
         yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
     for reason in (
         "RollFailed",
@@ -536,6 +546,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
     count = f"{view.desired} {member}{'' if view.desired == 1 else 's'}"
     rollout = "restarting" if facts.restarting else f"rolling out generation {view.generation}"
     has_stack_file = bool(view.stack) or view.kind == Kind.STACK
+    deploy = "deploy a corrected stack" if facts.is_rolled_back else "deploy the stack again"
     return {
         "kind": view.kind,
         "name": view.name,
@@ -552,7 +563,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "short": short or f"a {member}",
         "repair": f"bringing back {short}" if short else f"{member}s are being moved, updated or removed",
         "correct": "Correct the stack and deploy it again" if has_stack_file else "Apply a corrected spec",
-        "renew": "deploy the stack again" if has_stack_file else "apply a new spec",
+        "renew": deploy if has_stack_file else "apply a new spec",
         "undo": "rollback" if facts.can_roll_back else "retry",
         "undo_words": "roll back" if facts.can_roll_back else "retry",
     }

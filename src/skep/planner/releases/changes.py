@@ -1,4 +1,4 @@
-"""Finds what a release changes of each service, and whether skep may take it back unasked.
+"""Finds what a release changes of each service, and whether skep may roll it back unasked.
 
 A release is all that was deployed since the last success, because a rollback undoes all of that.
 """
@@ -7,12 +7,14 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Flag, auto
 
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.volumes import NO_DATA
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.urls.watch import labels_digest
 
 NO_SUCCESS = "no earlier deploy has succeeded"
+_REMOVED = "has left the file, and could change data if it ran again"
 
 Services = Mapping[str, WorkloadSpec]
 """The workloads of a stack's revision, by the short names of their services."""
@@ -66,11 +68,56 @@ def _change(old: WorkloadSpec | None, new: WorkloadSpec) -> Change:
     return change or (Change.OTHER if before.body != after.body or old.count != new.count else Change.NONE)
 
 
-def rollback_obstacle(release: Release) -> str:
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """How far a release has come. Services go by their short names.
+
+    untouched: the services that it has not deployed or removed.
+    idle: the scheduled jobs that have had no run since it began.
+    jobs: the services that are awaited or have completed, whatever their restart policy.
+    """
+
+    untouched: Collection[str] = ()
+    idle: Collection[str] = ()
+    jobs: Collection[str] = ()
+
+
+def data_obstacle(release: Release, reach: Reach) -> str:
     """The reason why only a user may roll the release back, or "".
 
-    An old version may damage data that a new one has migrated. So skep takes back only services that keep no data,
-    and whose result a domain shows.
+    An old version may damage data that a new one has migrated. So a release stays if a job has run, or if a changed
+    service writes a volume.
+    """
+    if not release.before:
+        return NO_SUCCESS
+    changed = [name for name in release.changes() if name not in reach.untouched]
+    removed = [name for name in release.before if name not in release.since[0] and name not in reach.untouched]
+
+    def is_job(name: str) -> bool:
+        return name in reach.jobs or any(
+            _is_job(spec) and not origin_of(spec).options.domains for spec in release.versions(name)
+        )
+
+    def writes_data(name: str) -> bool:
+        return any(_keeps_data(mount) for spec in release.versions(name) for mount in spec.mounts)
+
+    obstacles = [
+        *(f"the job {name} may have changed data" for name in changed if is_job(name) and name not in reach.idle),
+        *(f"{name} has changed, and writes a volume" for name in changed if writes_data(name)),
+        *(f"{name} {_REMOVED}" for name in removed if is_job(name) or writes_data(name)),
+    ]
+    return next(iter(obstacles), "")
+
+
+def _keeps_data(mount: Mount) -> bool:
+    """Whether the mount passes written data on to the next container, and that data must not be lost."""
+    return bool(mount.source) and not (mount.read_only or mount.disposable or NO_DATA.fullmatch(mount.source))
+
+
+def rollback_obstacle(release: Release) -> str:
+    """Like `data_obstacle`, for an install under the old defaults.
+
+    That rolls back only services that have no volume, and whose result a domain shows.
     """
     if not release.before:
         return NO_SUCCESS
@@ -93,7 +140,7 @@ def _removal_obstacle(release: Release) -> str:
     """Name a service that a rollback must not bring back. Another stack may have its data by now."""
     for name in sorted(release.before.keys() - release.since[0].keys()):
         if _is_job(release.before[name]) or _has_volume(release.before[name]):
-            return f"{name} has left the file, and could change data if it ran again"
+            return f"{name} {_REMOVED}"
     return ""
 
 

@@ -163,6 +163,14 @@ def kept_note(failed: Deploy) -> str:
     return f"{'The dump in backup' if failed.set_services else 'Set'} {failed.set_id} from before it is kept"
 
 
+def saved_note(deploy: Deploy) -> str:
+    """Name the backup from before a failed release, or say that there is none."""
+    if not deploy.set_id:
+        return "No backup was taken before it"
+    content = f"the dump of {', '.join(deploy.set_services)}" if deploy.set_services else "the data"
+    return f"Backup {deploy.set_id} has {content} from before it"
+
+
 def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision], target: int) -> str:
     """The notice for a rollback to the generation `target`. Empty unless `before_release` applied to a later one."""
     undone = [revision for revision in reversed(history) if revision.generation > target]

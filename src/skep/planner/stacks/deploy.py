@@ -13,7 +13,7 @@ from skep.model.phrases import SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView
-from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, HALTED, STOPPED, EventText
+from skep.planner.explain.messages import CHECK_FAILING, DEPLOYED_ELSEWHERE, HALTED, STOPPED, EventText
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
@@ -39,7 +39,10 @@ _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to 
 
 
 class ServiceState(StrEnum):
-    """The state of a service within its stack. `degraded`: not ready, although the deploy succeeded."""
+    """The state of a service within its stack.
+
+    degraded: not ready, although the deploy succeeded. kept: a job that has not completed, and that a rollback ignores.
+    """
 
     WAITING = "waiting"
     DEPLOYING = "deploying"
@@ -53,10 +56,12 @@ class ServiceState(StrEnum):
     UNMANAGED = "unmanaged"
     STOPPING = "stopping"
     STOPPED = "stopped"
+    KEPT = "kept"
 
 
 UP = frozenset({ServiceState.READY, ServiceState.COMPLETED})
 STOPS = frozenset({ServiceState.STOPPING, ServiceState.STOPPED})
+_AT_REST = UP | {ServiceState.STOPPED, ServiceState.ORPHANED, ServiceState.KEPT}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,8 @@ class ServiceFacts:
     unchanged: its workload already has the spec that this deploy gives it.
     stop: the stop of its workload, if any.
     is_untried: it is stopped, and has never been up with its workload's spec, or has yet to pass its trial.
+    restored_after: the failure after which this deploy has restored its previous spec, if any.
+    is_kept_job: this deploy is a rollback that does not depend on its result.
     """
 
     name: str
@@ -85,6 +92,8 @@ class ServiceFacts:
     unchanged: bool = False
     stop: Stop | None = None
     is_untried: bool = False
+    restored_after: str = ""
+    is_kept_job: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +168,7 @@ class StackFacts:
     removed_elsewhere: the services that another tool has removed during this generation.
     vanished: the reason to wait if another tool has removed all of them at once.
     data_note: as in `Deploy`.
+    backup_note: names the backup from before the release, or says that there is none.
     """
 
     generation: int
@@ -177,6 +187,7 @@ class StackFacts:
     vanished: str = ""
     gated: Gated = OPEN
     data_note: str = ""
+    backup_note: str = ""
     trial: Trial = Trial()
 
     @property
@@ -214,7 +225,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     )
     unmanaged = facts.cluster.unmanaged if facts.prune and not facts.succeeded else ()
     hold = facts.cluster.hold or facts.cluster.object_error or facts.gated.hold or facts.gated.failure
-    is_up = all(status.state in (*UP, ServiceState.STOPPED, ServiceState.ORPHANED) for status in states.values())
+    is_up = all(status.state in _AT_REST for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s, is_blameless)
     unreached = (service for service in facts.services if states[service.name].state is ServiceState.WAITING)
@@ -251,9 +262,19 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
         job = _stopped_job(facts, service)
         why = f"needs {job} to complete, which is stopped. Start it, then retry"
         return ServiceStatus(ServiceState.FAILED, why) if job else ServiceStatus(ServiceState.WAITING)
+    return _reached_status(facts, service, view, wall_s)
+
+
+def _reached_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wall_s: float) -> ServiceStatus:
+    """The state of a service that this deploy has written, or that it keeps."""
+    if service.restored_after:
+        return ServiceStatus(ServiceState.FAILED, service.restored_after)
     if view.stopped and not any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
         return _stop_status(view)
-    return _workload_status(facts, view, service.written_s, wall_s)
+    status = _workload_status(facts, view, service.written_s, wall_s)
+    if service.is_kept_job and status.state not in (*UP, ServiceState.TAKEN_OVER):
+        return ServiceStatus(ServiceState.KEPT, status.detail)
+    return status
 
 
 def _on_trial(rollout: ServiceStatus, trial: ServiceStatus | None) -> ServiceStatus:
@@ -352,7 +373,8 @@ def _activity(view: KeyView) -> str:
         counts = f"{_replicas_are(view.outdated, view.current)} outdated"
     else:
         counts = f"{_replicas_are(view.ready, view.desired)} ready" if view.ready < view.desired else _MONITORING
-    return trouble(view) or (*view.doing, *view.waiting, counts)[0]
+    checks = (condition.message for condition in view.conditions if condition.reason == CHECK_FAILING)
+    return trouble(view) or (*view.doing, *view.waiting, *checks, counts)[0]
 
 
 def _replicas_are(count: int, total: int) -> str:
@@ -435,8 +457,8 @@ def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str
 
 
 def ready_count(facts: StackFacts, plan: StackPlan) -> int:
-    """The number of ready services. A waiting or taken-over service counts if the replicas that it has are ready."""
-    others = _named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER)
+    """The number of ready services. A waiting, taken-over or restored service counts if its replicas are ready."""
+    others = [*_named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER), *_restored(facts)]
     views = (
         service.view
         for service in facts.services
@@ -445,17 +467,22 @@ def ready_count(facts: StackFacts, plan: StackPlan) -> int:
     return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired and not view.stopped for view in views)
 
 
-def wanted_count(facts: StackFacts) -> int:
+def wanted_count(facts: StackFacts, plan: StackPlan) -> int:
     """The number of services that should be ready."""
     return sum(
         service.declared and not (service.view and (service.view.stopped or halt_of(service.view)))
         for service in facts.services
+        if plan.services[service.name].state is not ServiceState.KEPT
     )
+
+
+def _restored(facts: StackFacts) -> list[str]:
+    return [service.name for service in facts.services if service.restored_after]
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     ready = ready_count(facts, plan)
-    wanted = wanted_count(facts)
+    wanted = wanted_count(facts, plan)
     reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
     yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
     yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))
@@ -468,6 +495,7 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     if facts.data_note:
         kind = ConditionType.DATA_NOT_ROLLED_BACK
         yield Condition(kind, True, kind.value, facts.data_note)
+    yield from _restored_conditions(facts)
     if facts.undone:
         yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
     unmanaged = () if plan.remove_unmanaged or facts.removed else facts.cluster.unmanaged
@@ -478,6 +506,17 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.DRIFTED, True, "NotApplied", "; ".join(unapplied))
     if not facts.vanished and (removed := _declared_but_removed(facts)):
         yield Condition(ConditionType.DRIFTED, True, REMOVED_ELSEWHERE, f"removed outside skep: {', '.join(removed)}")
+
+
+def _restored_conditions(facts: StackFacts) -> Iterator[Condition]:
+    """The conditions of a deploy that has restored the specs of failed services. A rollback has its own data note."""
+    if not (names := ", ".join(_restored(facts))):
+        return
+    restored = f"skep has restored the spec of {names}, whose old containers were not replaced"
+    yield Condition(ConditionType.DRIFTED, True, "SpecRestored", restored)
+    if not facts.restores:
+        message = f"{restored}. The failed release may have migrated data. {facts.backup_note}"
+        yield Condition(ConditionType.DATA_NOT_ROLLED_BACK, True, "DataMayBeMigrated", message)
 
 
 def removal_hold(stack: str) -> str:
@@ -559,6 +598,8 @@ def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
     if plan.ready and not (facts.succeeded or facts.awaits_start):
         stopped = ", ".join(_named(plan.services, ServiceState.STOPPED))
         exceptions = f", or stopped: {stopped}" if stopped else ""
+        if kept := _named(plan.services, ServiceState.KEPT):
+            exceptions += f". These kept jobs have not completed: {', '.join(kept)}"
         if facts.trial.unseen:
             exceptions += f". Not yet seen to answer: {', '.join(facts.trial.unseen)}"
         yield EventText("Deployed", f"{generation}: all services are ready{exceptions}")
@@ -584,7 +625,7 @@ def redeploy_reasons(facts: StackFacts, plan: StackPlan) -> Iterator[str]:
         is_struggling = state is ServiceState.DEPLOYING and service.view and trouble(service.view)
         if service.name in taken:
             yield f"service {service.name} was deployed by another tool"
-        elif is_struggling or state in (ServiceState.FAILED, ServiceState.DEGRADED):
+        elif is_struggling or state in (ServiceState.FAILED, ServiceState.DEGRADED, ServiceState.KEPT):
             yield f"service {service.name} is not ready"
     yield from (f"service {name} is not in the stack file" for name in facts.cluster.unmanaged if facts.prune)
     yield from (f"service {name} was removed outside skep" for name in _declared_but_removed(facts))

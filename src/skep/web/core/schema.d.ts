@@ -862,6 +862,7 @@ export interface RevisionView {
   result: string;
   image: string;
   restorable: boolean;
+  restores: number;
 }
 
 export interface Revocation {

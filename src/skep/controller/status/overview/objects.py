@@ -8,7 +8,7 @@ from skep.controller.loop.backend import UnavailableActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.status.overview.readers import cores
-from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
+from skep.controller.status.overview.releases import is_rolled_back, is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.status.overview.uses import Place, places_of
 from skep.controller.status.replica_views import Now, forecast_of
@@ -159,6 +159,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
         vanished=record.vanished == document.generation,
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
+        is_rolled_back=is_rolled_back(state),
         scaling=is_scaling(state),
         restarting=document.restarted is not None and document.restarted.generation == document.generation,
         release=undoable_release(state) if is_crashing else None,

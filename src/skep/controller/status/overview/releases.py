@@ -4,7 +4,7 @@ from itertools import takewhile
 
 from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import complete_generations, is_in_force, revision_at, revision_to
-from skep.controller.repository.stack_history import rollback_target
+from skep.controller.repository.stack_history import current_deploy, rollback_target
 from skep.controller.status.overview.replicas import ObjectState
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.model.errors import RefusedError
@@ -43,10 +43,15 @@ def _has_template(revision: Revision, document: SpecDocument) -> bool:
     return not revision.removed and is_readable(revision.spec) and is_in_force(document, revision)
 
 
+def is_rolled_back(state: ObjectState) -> bool:
+    """Whether the object is a stack, or the service of one, whose newest generation is a rollback."""
+    return bool(current_deploy(state.stack or state.document).restores)
+
+
 def restored_by_rollback(state: ObjectState) -> Revision | None:
-    """Return the revision that a rollback would restore, if any. For a stack's service, it is one of the stack."""
+    """Return the revision that a rollback would restore, if one may be advised. A stack's service has its stack's."""
     document = state.stack or state.document
-    if document.fault or document.removed:
+    if document.fault or document.removed or is_rolled_back(state):
         return None
     try:
         if document.key.kind is Kind.STACK:

@@ -1,7 +1,7 @@
 """Runs the services of stacks on a Swarm, so that skep and `docker stack deploy` can take over from each other.
 
-Unlike other workloads, they get no canary and no defaults, and skep does not undo a failed release: Swarm follows the
-file's `update_config`.
+Unlike other workloads, they get no canary and no defaults, and Swarm follows the file's `update_config`. Only their
+stack undoes a failed release.
 """
 
 import random
@@ -23,18 +23,19 @@ from skep.controller.repository.image_digests import (
     was_provided,
 )
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.workloads.swarm import completions
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, revives, service_named
 from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_up_names, released_fields
+from skep.controller.workloads.swarm.failing_checks import FailingChecks
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
 from skep.model.builds import is_build
-from skep.model.engine import PinnedImage, Service, is_job
+from skep.model.engine import PinnedImage, Service, Task, is_job
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
@@ -184,6 +185,7 @@ class ServiceDeploy:
     yielded: another tool has deployed the service since then.
     orphaned: the service has left the stack file, so it is not created again.
     was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
+    goes_back: the stack returns the service to an earlier spec.
     """
 
     spec: JsonObject = field(repr=False)
@@ -197,6 +199,7 @@ class ServiceDeploy:
     client_login: str | None = field(repr=False)
     client_login_hash: str
     was_seen: bool = False
+    goes_back: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +215,7 @@ class StackServices:
     catalog: SpecCatalog
     timers: Timers
     """Shared with the backend, which drops those of a deleted service."""
+    failing_checks: FailingChecks
 
     async def prepare(
         self, document: SpecDocument, record: Record, workload: ServiceWorkload, desired: Desired
@@ -240,6 +244,7 @@ class StackServices:
             orphaned=record.claimed and stack is not None and not _declares(stack, spec),
             client_login=client_login,
             client_login_hash=self._hash(client_login),
+            goes_back=_goes_back(document),
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
@@ -260,7 +265,9 @@ class StackServices:
             released=released_fields(document, record, spec),
         )
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
-        actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng, self.timers)
+        actuator = StackServiceActuator(
+            workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
+        )
         return Prepared(record, desired, actuator, missing)
 
     def _hash(self, login: str | None) -> str:
@@ -275,8 +282,7 @@ class StackServices:
         if document.owner and document.owner.image and not is_due(document, record, spec.image):
             return record  # a rollback of the stack has pinned it
         takes_over = workload.is_asked_anew and (not record.claimed or record.yielded == record.observed_generation)
-        is_rollback = document.owner is not None and document.owner.image is not None
-        if not is_due(document, record, spec.image) and (is_rollback or not takes_over):
+        if not is_due(document, record, spec.image) and (_goes_back(document) or not takes_over):
             return record
         live = await service_named(engine, spec.name)
         if workload.awaits_image and not (live and stack_service.running_image(live.spec, origin_of(spec).body)):
@@ -286,6 +292,11 @@ class StackServices:
         image = await choose_image(engine, spec, live, workload.image_alias, resolve=resolve, login=login)
         record = replace(record, image_spec=spec.image, resolved=document.resolve, unresolved=image.unresolved)
         return replace(record, image=image.reference, platforms=image.platforms)
+
+
+def _goes_back(document: SpecDocument) -> bool:
+    """Whether the stack has returned the workload to an earlier spec, together with its image."""
+    return document.owner is not None and document.owner.image is not None
 
 
 def _for_stack(desired: Desired, spec: WorkloadSpec) -> Desired:
@@ -309,11 +320,13 @@ def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
 def _is_server(workload: ServiceWorkload, stack: SpecDocument | None) -> bool:
     """Whether exit code 0 is a failure of the service. It is none if another service awaits that exit.
 
-    Without a file that tells whether the service is awaited, its completion stands.
+    Without a file that tells whether the service is awaited, its completion stands. A rollback awaits no kept service.
     """
     if not completions.is_server(workload.spec):
         return False
     if stack is None or stack.fault or not _declares(stack, workload.spec):
+        return not workload.completed_of
+    if current_deploy(stack).restores and origin_of(workload.spec).options.rollback == "keep":
         return not workload.completed_of
     return origin_of(workload.spec).service not in stack_of(stack.spec).contents.awaited
 
@@ -360,9 +373,11 @@ class StackServiceActuator(ServiceActuator):
         clock: Clock,
         rng: random.Random,
         timers: Timers,
+        failing_checks: FailingChecks,
     ) -> None:
         super().__init__(workload, clusters, clock, rng, timers)
         self._deploy = deploy
+        self._failing_checks = failing_checks
 
     async def _find(self, engine: Engine, workload: ServiceWorkload) -> Service | None:
         if self._deploy.claimed:
@@ -403,7 +418,8 @@ class StackServiceActuator(ServiceActuator):
             RENEWED: self._wants_renewal(found, tasks, counts),
         }
         drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
-        return Observed((self._identified(replace(member, drift=drift), found),))
+        check = await self._failing_checks.describe(self.workload, engine, tasks)
+        return Observed((self._identified(replace(member, drift=drift), found),), failing_check=check)
 
     def _counted_member(self, found: Service, counts: TaskCounts, fingerprint: str) -> Member:
         """The service as an up-to-date member."""
@@ -518,10 +534,29 @@ class StackServiceActuator(ServiceActuator):
         force |= is_retry and workload.is_server  # after a change of ports, its exited task would still look current
         desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
         spec = workload.with_restart(stack_service.update_spec(live.spec, desired, changed, force=force))
+        if replaces and self._deploy.goes_back and not (is_job(live.spec) or is_retry or self._request(found, tasks)):
+            spec = await self._with_running_template(found, tasks, spec)
         await advance(Phase.BEGUN)
         spec = await self._pinned(found, spec, replaces=replaces or force)
         spec = with_nodes_excluded(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
         await self._send(found, tasks, spec, advance, reason)
+
+    async def _with_running_template(self, found: Service, tasks: Sequence[Task], spec: JsonObject) -> JsonObject:
+        """The update with the exact template of the older tasks that still run, if that means the same.
+
+        Swarm keeps a task only if its template is identical, also in its empty parts and its count of restarts.
+        """
+        _, engine = self._ready()
+        running = {task.template for task in tasks if task.runs}
+        if len(running) != 1 or found.template in running:
+            return spec
+        earlier = (await engine.earlier_specs(found.id)).get(running.pop())
+        if earlier is None or image_of(earlier) != image_of(spec):
+            return spec
+        placement = object_at(spec, "TaskTemplate", "Placement")
+        same: JsonObject = {**spec, "TaskTemplate": {**object_at(earlier, "TaskTemplate"), "Placement": placement}}
+        deploy = self._deploy
+        return spec if stack_service.differences(same, spec, deploy.networks, deploy.api_version) else same
 
 
 def _names(changed: Sequence[Difference]) -> list[str]:

@@ -1,0 +1,134 @@
+"""Collects the facts that decide how much of a failed release skep undoes by itself.
+
+A release from an install or a push is rolled back if that can harm no data: see `planner/releases/changes.py`. In a
+release that stays, a service whose old containers all still run gets its previous spec again. Otherwise Swarm would go
+on starting the failed version beside them, and use it for each replacement.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+
+from skep.controller.repository.revisions import revision_at, with_current_policies
+from skep.controller.repository.stack_history import current_deploy, good_releases, stack_of, successful
+from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.model.engine import Task
+from skep.model.images import same_image, unaliased
+from skep.model.spec import WorkloadSpec
+from skep.model.state import Record, Revision, ServiceImage
+from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle, rollback_obstacle
+from skep.planner.stacks.deploy import ServiceFacts
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, readable, spec_of
+
+# --- Rollbacks
+
+
+def release_of(document: SpecDocument, cluster: str, images: Collection[ServiceImage]) -> Release:
+    """The stack's revisions since its last good release. `images` are those that its services are pinned to now.
+
+    A rollback is compared with the release that it leaves.
+    """
+    earlier = successful(document) if current_deploy(document).restores else good_releases(document)
+    last = next(iter(earlier), None)
+    since = [wanted_workloads(revision.spec, cluster) for revision in _revisions_since(document, last)]
+    if last is None or last.deploy is None:
+        return Release({}, since)
+    ran = {image.service: image.identity for image in last.deploy.images}
+    moved = {image.service for image in images if ran.get(image.service, image.identity) != image.identity}
+    retried = {*last.deploy.failed_later, *last.deploy.kept_jobs}
+    return Release(wanted_workloads(last.spec, cluster), since, moved | retried)
+
+
+def _revisions_since(document: SpecDocument, last: Revision | None) -> list[Revision]:
+    return list(takewhile(lambda revision: revision is not last and not revision.removed, readable(document.history)))
+
+
+def asks_for_rollback(document: SpecDocument, *, has_trial: bool) -> bool:
+    """Whether a failure of the stack's deploy is rolled back, unless it has an obstacle. A rollback never is."""
+    spec = stack_of(document.spec)
+    deploy = current_deploy(document)
+    if document.removed or deploy.succeeded or deploy.restores:
+        return False
+    is_covered = has_trial or spec.contents.defaults.rolls_back_if_safe
+    return spec.rollback_on_failure or (deploy.undoes_if_safe and is_covered)
+
+
+def obstacle_of(
+    document: SpecDocument, release: Release, services: Sequence[ServiceFacts], records: Mapping[str, Record]
+) -> str:
+    """The reason why a deploy that asks for a rollback does not get one, or "". `records` are those of its services."""
+    spec = stack_of(document.spec)
+    if decided := current_deploy(document).cannot_undo:
+        return decided
+    if not good_releases(document):
+        return NO_SUCCESS
+    if spec.rollback_on_failure:
+        return ""
+    if spec.contents.defaults.rolls_back_if_safe:
+        return data_obstacle(release, _reach(document, services, records))
+    return rollback_obstacle(release)
+
+
+def _reach(document: SpecDocument, services: Sequence[ServiceFacts], records: Mapping[str, Record]) -> Reach:
+    """Work out how far the release has come. The stack must have a good one before it."""
+    last = good_releases(document)[0]
+    since = _revisions_since(document, last)
+
+    def is_untouched(service: ServiceFacts) -> bool:
+        if service.view is None:
+            return len(since) == 1  # an earlier deploy may have run it, and another pruned it
+        return service.generation <= last.generation and not service.view.removed
+
+    awaited = {name for revision in (*since, last) for name in stack_of(revision.spec).contents.awaited}
+    return Reach(
+        untouched={service.name for service in services if is_untouched(service)},
+        idle={service.name for service in services if _is_idle(service, since[-1].when_s)},
+        jobs=awaited | {name for name, record in records.items() if record.ledger.completed},
+    )
+
+
+def _is_idle(service: ServiceFacts, since_s: float) -> bool:
+    """Whether the service is a scheduled job that has had no run since this wall time."""
+    schedule = service.view.schedule if service.view else None
+    if schedule is None or schedule.active:
+        return False
+    return schedule.last is None or schedule.last.created_s < since_s
+
+
+# --- Services that were not replaced
+
+
+@dataclass(frozen=True, slots=True)
+class ServingSpec:
+    """The stored text and the image of the workload's revision that its containers run."""
+
+    text: bytes
+    image: ServiceImage
+
+
+def serving_spec(
+    service: ServiceFacts, workload: SpecDocument, record: Record, tasks: Sequence[Task]
+) -> ServingSpec | None:
+    """The last rolled-out spec of a Swarm service, if later ones have replaced none of its containers.
+
+    A task runs only once it is healthy. It is old by its age and by its image, because clocks may differ.
+    """
+    settled = revision_at(workload.history, record.settled)
+    later = [revision for revision in workload.history if revision.generation > record.settled]
+    if settled is None or not later or service.view is None or any(revision.removed for revision in later):
+        return None
+    spec = spec_of(settled.spec)
+    assert isinstance(spec, WorkloadSpec)
+    running = [task for task in tasks if task.runs]
+    wanted = service.view.desired if spec.mode == "global" else min(spec.count, service.view.desired)
+    if spec.restart.once or not 0 < wanted <= len(running):
+        return None
+    if any(task.created_s >= later[-1].when_s for task in running):
+        return None
+    if not all(same_image(unaliased(task.image), unaliased(record.settled_image)) for task in running):
+        return None
+    image = ServiceImage(
+        service.name, record.settled_image_spec, record.settled_image, record.settled_image_id, record.settled_platforms
+    )
+    return ServingSpec(to_json(with_current_policies(spec, workload)), image)

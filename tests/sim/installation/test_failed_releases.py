@@ -1,0 +1,270 @@
+"""Failed releases and rollbacks of an application with a migration, through the real API, on a simulated Swarm."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from skep.cli.changes import report_changes
+from skep.cli.command_table import WAIT_S
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks.server import files_of
+from skep.model.images import unaliased
+from tests.fakes.restic import REPOSITORY
+from tests.installation.folders import make_old
+from tests.sim.installation.test_folder_stacks import Laptop
+from tests.sim.installation.test_folder_stacks import laptop as laptop  # noqa: PLC0414 - a fixture
+
+ONCE = {"restart_policy": {"condition": "none"}}
+PASSWORD = "correct-horse"
+
+
+class Shop:
+    """The stack `shop`. The version `bad` crashes, and `sick` never gets healthy."""
+
+    def __init__(self, laptop: Laptop) -> None:
+        self.laptop = laptop
+        self.sim = laptop.project.sim
+        self.swarm = laptop.project.swarm
+        self.web: dict[str, Any] = {"environment": {"PASSWORD": PASSWORD}}
+        self.services = {"web": self.web}
+        self.top: dict[str, Any] = {"volumes": {"data": {}}, "x-skep": {}}
+        for number, version in enumerate(("1", "2", "3", "bad", "sick")):
+            self.sim.world.registry[f"shop:{version}"] = digest = f"sha256:{number:064}"
+            for node in self.swarm.nodes.values():
+                node.host.images[f"shop:{version}"] = digest
+        self.swarm.services.bad_images.add("shop:bad")
+        self.swarm.services.unhealthy_images["shop:sick"] = f"connecting\nno login with {PASSWORD}"
+
+    def add_migration(self) -> None:
+        self.services["migrate"] = {"command": ["exit 0"], "deploy": ONCE}
+        self.web["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+
+    def add_uploads(self) -> None:
+        """Give `web` a volume, and let it start first all the same."""
+        self.web["volumes"] = ["data:/data"]
+        self.web["healthcheck"] = {"test": "check", "start_period": "40s", "interval": "2s"}
+        self.web["deploy"] = {"update_config": {"order": "start-first"}}
+
+    def release_with_backups(self) -> None:
+        """Release version 1, with a backup before each later one."""
+
+        async def fill() -> None:
+            [home] = [node.host for node in self.swarm.nodes.values() if "shop_data" in node.host.volumes]
+            self.sim.world.restic.add_secret(self.swarm)
+            self.sim.world.restic.write(home, "shop_data", "row")
+
+        self.sim.repositories[REPOSITORY.name] = REPOSITORY
+        self.top["x-skep"] = {"backup": {"to": REPOSITORY.name, "before_release": True, "while": "running"}}
+        self.release("1")
+        self.laptop.run(fill())
+
+    def back_up(self) -> str:
+        """Take a backup, and return its state."""
+        self.laptop.post("/v1/stacks/shop/backup", {})
+        self.sleep(40)
+        return self.laptop.project.core.sets.records.of("shop").transfers[0].state
+
+    def write(self, version: str) -> None:
+        services = {name: {"image": f"shop:{version}", **keys} for name, keys in self.services.items()}
+        self.laptop.write("shop", top=self.top, **services)
+
+    def release(self, version: str) -> None:
+        self.write(version)
+        self.laptop.install()
+
+    def failure(self, version: str) -> str:
+        with pytest.raises(CommandError) as raised:
+            self.release(version)
+        return str(raised.value)
+
+    def command(self, action: str) -> None:
+        """Run `skep stack ACTION shop --wait`."""
+        report_changes(self.laptop, [self.laptop.post(f"/v1/stacks/shop/{action}", {})], True, WAIT_S, "table")
+
+    def version(self, service: str = "web") -> str:
+        return unaliased(self.swarm.services.named(f"shop_{service}").image).partition("@")[0].rpartition(":")[2]
+
+    def containers(self) -> set[str]:
+        return {task.id for task in self.swarm.services.named("shop_web").tasks if task.live}
+
+    def migrations(self) -> int:
+        return len(self.swarm.services.named("shop_migrate").tasks)
+
+    def results(self) -> list[str]:
+        return [revision["result"] for revision in reversed(self.laptop.get("/v1/stacks/shop/history"))]
+
+    def sleep(self, seconds: float) -> None:
+        self.laptop.run(asyncio.sleep(seconds))
+
+    def problems_of_new_leader(self) -> dict[str, str]:
+        """The texts of the problems after a restart of the server, by reason."""
+        self.sim.overview = True
+        self.laptop.restart_server()
+        self.sleep(40)
+        problems = self.laptop.run(self.laptop.project.core.status.problems())
+        return {one.reason: f"{one.error} {one.advice} {one.command}" for one in problems}
+
+
+@pytest.fixture
+def shop(laptop: Laptop) -> Shop:
+    return Shop(laptop)
+
+
+# --- Automatic rollbacks
+
+
+def test_a_release_without_data_is_rolled_back(shop: Shop) -> None:
+    """Its scheduled job has not been due, and its other job has not been reached."""
+    shop.services["db"] = {"image": "shop:1", "volumes": ["data:/data"]}
+    shop.services["report"] = {"deploy": {**ONCE, "replicas": 0}, "x-skep": {"schedule": "0 0 29 2 *"}}
+    after_web = {"web": {"condition": "service_healthy"}}
+    shop.services["migrate"] = {"command": ["exit 0"], "deploy": ONCE, "depends_on": after_web}
+    shop.release("1")
+    assert shop.failure("bad").startswith("stack/shop was rolled back")
+    assert set(map(shop.version, shop.services)) == {"1"}
+    assert shop.migrations() == 1
+
+
+def test_a_release_stays_after_its_job_has_run(shop: Shop) -> None:
+    shop.add_migration()
+    shop.release("1")
+    shop.services["migrate"]["image"] = "shop:2"
+    assert "(not rolled back: the job migrate may have changed data)" in shop.failure("bad")
+    assert shop.problems_of_new_leader()
+    assert shop.version() == "bad"
+
+
+def test_a_release_stays_after_its_scheduled_job_has_run(shop: Shop) -> None:
+    shop.services["report"] = {"deploy": {**ONCE, "replicas": 0}, "x-skep": {"schedule": "@every 30s"}}
+    shop.release("1")
+    assert "(not rolled back: the job report may have changed data)" in shop.failure("sick")
+
+
+def test_a_release_stays_once_a_new_container_has_served_with_the_volume(shop: Shop) -> None:
+    shop.add_uploads()
+    shop.release("1")
+    assert "(not rolled back: web has changed, and writes a volume)" in shop.failure("bad")
+    shop.swarm.services.bad_images.clear()
+    shop.sleep(30)
+    shop.failure("sick")
+    shop.sleep(30)
+    assert shop.version() == "sick", "the last good spec is not that of the running container"
+
+
+# --- A version that never gets healthy
+
+
+def test_a_service_that_was_not_replaced_gets_its_spec_back(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+    shop.add_uploads()
+    shop.release_with_backups()
+    containers = shop.containers()
+    failure = shop.failure("sick")
+    progress = capsys.readouterr().err
+    assert "the health check of a new container still fails: no login with" in progress
+    assert PASSWORD not in progress
+    backup = next(one for one in shop.laptop.project.core.sets.records.of("shop").transfers if one.release)
+    notice = f"may have migrated data. Backup {backup.set_id} has"
+    assert notice in failure
+    problems = shop.problems_of_new_leader()
+    assert notice in problems["DataMayBeMigrated"]
+    assert "unhealthy container" in problems["DeployFailed"]
+    assert shop.version() == "1"
+    assert shop.containers() == containers
+    assert shop.results() == ["succeeded", "failed"]
+    assert shop.back_up() == "succeeded"
+
+    assert notice in shop.failure("sick")
+    shop.release("2")
+    assert shop.version() == "2"
+
+
+@pytest.mark.slow
+def test_the_old_defaults_restore_no_spec(shop: Shop) -> None:
+    make_old(shop.laptop.folder)
+    shop.add_uploads()
+    shop.release("1")
+    shop.failure("sick")
+    shop.sleep(30)
+    assert shop.version() == "sick"
+
+    shop.failure("sick")  # this retry counts as a restart in the service's template
+    [old] = (task.id for task in shop.swarm.services.tasks() if task.runs)
+    shop.command("rollback")
+    assert shop.containers() == {old}
+
+
+@pytest.mark.slow
+def test_a_wait_outlasts_a_start_period_of_five_minutes(shop: Shop) -> None:
+    shop.add_uploads()
+    shop.web["healthcheck"] |= {"start_period": "5m", "interval": "60s"}
+    shop.release("1")
+    shop.write("sick")
+    changes = shop.laptop.post("/v1/apply", {"files": files_of(shop.laptop.read())})
+    with pytest.raises(CommandError, match=r"(?s)unhealthy container.*No backup was taken"):
+        report_changes(shop.laptop, changes, True, WAIT_S, "table")
+
+
+@pytest.mark.slow
+def test_a_first_deploy_that_never_gets_healthy_ends_before_the_install(shop: Shop) -> None:
+    shop.web["healthcheck"] = {"test": "check", "start_period": "5m"}
+    assert "the health check of a new container still fails" in shop.failure("sick")
+    shop.sleep(700)
+    assert shop.results() == ["failed"]
+
+
+# --- Rollbacks by hand
+
+
+def test_a_rollback_runs_no_old_migration(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+    shop.add_migration()
+    shop.add_uploads()
+    shop.release_with_backups()
+    shop.release("2")
+    capsys.readouterr()
+    shop.command("rollback")
+    output = "".join(capsys.readouterr())
+    assert shop.version() == "1"
+    assert shop.migrations() == 2
+    assert "do not run again: migrate" in output
+    assert output.count("the data has not gone back") == 1
+    again = shop.laptop.post("/v1/stacks/shop/rollback/plan", {})["stack"]["notes"]
+    assert "warning: this brings back generation 2, which an earlier rollback has left" in again
+
+
+def test_a_failed_job_fails_no_rollback_and_counts_when_it_runs_again(shop: Shop) -> None:
+    shop.add_migration()
+    shop.add_uploads()
+    shop.release_with_backups()
+    shop.services["migrate"] |= {"image": "shop:2", "command": ["exit 1"]}
+    shop.failure("2")
+    shop.command("rollback")
+    assert shop.results() == ["succeeded", "failed", "succeeded"]
+    assert shop.back_up() == "succeeded"
+    assert shop.migrations() == 2
+    assert "(not rolled back: the job migrate may have changed data)" in shop.failure("3")
+
+
+def test_nothing_leads_back_to_the_release_that_a_failed_rollback_has_left(shop: Shop) -> None:
+    make_old(shop.laptop.folder)
+    shop.add_migration()
+    shop.release("1")
+    shop.release("2")
+    shop.swarm.services.false_starts = 1  # the old migration fails
+    with pytest.raises(CommandError, match="To complete the rollback to generation 1") as raised:
+        shop.command("rollback")
+    advice = " ".join([str(raised.value), *shop.problems_of_new_leader().values()])
+    assert "stack rollback" not in advice
+    assert "deploy the stack again" not in advice
+    shop.command("rollback")
+    assert shop.version() == "1"
+
+
+def test_an_automatic_rollback_skips_the_release_that_a_user_has_left(shop: Shop) -> None:
+    shop.release("1")
+    shop.release("2")
+    shop.swarm.services.false_starts = 1
+    with pytest.raises(CommandError):
+        shop.command("rollback")
+    assert shop.failure("bad").startswith("stack/shop was rolled back")
+    assert shop.version() == "1"
