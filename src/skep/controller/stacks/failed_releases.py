@@ -93,7 +93,7 @@ def _is_idle(service: ServiceFacts, since_s: float) -> bool:
     schedule = service.view.schedule if service.view else None
     if schedule is None or schedule.active:
         return False
-    return schedule.last is None or schedule.last.created_s < since_s
+    return schedule.last is None or max(schedule.last.result_s, schedule.last.due_s) < since_s
 
 
 # --- Services that were not replaced

@@ -146,18 +146,7 @@ def read_stack(
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)
-    services = _services(namespace, sources)
-    objects.check_definitions(namespace)
-    backups.check_policies(namespace)
-    contents = StackContents(
-        tuple(map(report.encrypted.marked, services)),
-        objects.networks(namespace),
-        objects.data_objects("configs", namespace, sources),
-        objects.data_objects("secrets", namespace, sources),
-        backups.policy_of_stack(namespace),
-        host.defaults,
-    )
-    contents = with_release_defaults(contents, project, built)
+    contents = with_release_defaults(_contents(namespace, sources), project, built)
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()
     if report.has_compose_key:
@@ -172,6 +161,22 @@ def read_stack(
         report.encrypted,
         sources.names(),
         builds=tuple(built),
+    )
+
+
+def _contents(namespace: Namespace, sources: Files) -> StackContents:
+    """Build the services and objects of the merged project."""
+    report = namespace.report
+    services = _services(namespace, sources)
+    objects.check_definitions(namespace)
+    backups.check_policies(namespace)
+    return StackContents(
+        tuple(map(report.encrypted.marked, services)),
+        objects.networks(namespace),
+        objects.data_objects("configs", namespace, sources),
+        objects.data_objects("secrets", namespace, sources),
+        backups.policy_of_stack(namespace),
+        report.defaults,
     )
 
 
