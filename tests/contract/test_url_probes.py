@@ -212,3 +212,48 @@ async def test_only_redirects_within_the_origin_are_followed(real: Real, respons
 async def test_an_expected_redirect_is_not_followed(real: Real) -> None:
     check = await real.serve(response(302, "/login"), response(200))
     assert (await probe(replace(check, expect_status=302))).status == 302
+
+
+async def test_a_status_is_read_behind_an_untrusted_certificate(real: Real) -> None:
+    check = replace(await real.serve(response(500), name="other.test"), ca="", verifies=False)
+    fake = FakeUrlProbes({check.url: lambda: 500}, is_trusted=False)
+    assert await probe(check) == await fake.probe(check) == UrlReply("HTTP 500", 500)
+    assert real.names == [NAME]
+
+
+def marked(status: int, location: str = "", *headers: str) -> str:
+    return response(status, location, f"{ROUTER_HEADER}: {MARK}", *headers)
+
+
+LOOP = "HTTP 301, in a loop of redirects"
+
+
+@pytest.mark.parametrize(
+    ("responses", "detail"),
+    [
+        ([marked(301, "/")] * 4, LOOP),
+        ([marked(301, f"http://{NAME}/")] * 4, LOOP),
+        ([marked(301, f"/{number}") for number in range(21)], LOOP),
+        ([*[marked(301, f"https://www.{NAME}/"), marked(301, f"https://{NAME}/")] * 4][:7], LOOP),
+        ([marked(301, "/login"), marked(500)], "HTTP 500, after a redirect"),
+        ([marked(301, "/login"), marked(200)], "HTTP 301"),
+        ([marked(301, "/"), marked(301, "/"), marked(200)], "HTTP 301"),
+        ([marked(301, "/another-service"), response(502)], "HTTP 301"),
+        ([marked(301, "/login"), "no HTTP\r\n\r\n"], "HTTP 301"),
+        ([marked(301, "https://login.test/")], "HTTP 301"),
+        ([marked(301, "https://[")], "HTTP 301"),
+    ],
+)
+async def test_a_redirect_answers_unless_it_loops_or_fails(real: Real, responses: list[str], detail: str) -> None:
+    check = await real.serve(*responses)
+    check = replace(check, url=f"https://{NAME}/", mark=MARK, aliases=(f"www.{NAME}",), verifies=False)
+    reply = await probe(check)
+    assert reply.detail == detail
+    assert check.is_answer(reply) == (detail == "HTTP 301")
+    assert len(real.requests) == len(responses)
+
+
+async def test_a_cookie_of_the_domain_is_sent_to_another_address(real: Real) -> None:
+    check = await real.serve(marked(302, "/", f"Set-Cookie: seen=a/b=; Domain={NAME}; Path=/; Secure"), marked(200))
+    await probe(replace(check, mark=MARK))
+    assert "Cookie: seen=a/b=\r\n" in real.requests[1]

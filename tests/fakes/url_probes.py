@@ -41,7 +41,7 @@ class FakeUrlProbes:
             return await self._silence()
         if check.url not in self.sites:
             return UrlReply("cannot connect: Connection refused", fault=UrlFault.CONNECTION)
-        if has_tls and (not self.is_trusted or address in self.uncertified):
+        if has_tls and check.verifies and (not self.is_trusted or address in self.uncertified):
             return UrlReply("untrusted certificate: unable to get local issuer certificate", fault=UrlFault.CERTIFICATE)
         status = self.sites[check.url]()
         if status is None:
@@ -50,7 +50,9 @@ class FakeUrlProbes:
         is_marked = bool(check.mark) and address not in self.unrouted
         is_foreign = check.mark and not is_marked and check.accepts(status)
         remark = ", but not from the service's router" if is_foreign else ""
-        return UrlReply(f"HTTP {status}{remark}", status, None, self.valid_s if has_tls else None, is_marked)
+        return UrlReply(
+            f"HTTP {status}{remark}", status, None, self.valid_s if has_tls and check.verifies else None, is_marked
+        )
 
     async def _silence(self) -> UrlReply:
         await asyncio.sleep(self.timeout_s)

@@ -8,6 +8,7 @@ from skep.model.stack import ServiceOptions
 from skep.model.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
 from skep.planner.urls.advice import certificate_error
 from skep.planner.urls.disruptions import Disruption, may_need
+from skep.planner.urls.listeners import is_reachable, listening_addresses
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.reports import Watched, url_problems
 from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
@@ -95,6 +96,10 @@ def test_a_shared_certificate_is_one_problem() -> None:
         ("shop", ["deploy: {restart_policy: {condition: none}}"], True),
         ("other", [], False),
         ("proxy", ["ports: ['443:443']"], True),
+        ("proxy", ["ports: ['80:80']", "networks: [shared]"], True),
+        ("git", ["ports: ['2222:22']"], False),
+        ("vpn", ["ports: ['443:443/udp']"], False),
+        ("blog", ["networks: [shared]", "deploy: {labels: [traefik.http.routers.blog.rule=x]}"], False),
         ("db", ["networks: [shared]"], True),
         ("blog", ["networks: [shared]", "x-skep: {url: 'http://blog.test'}"], False),
     ],
@@ -242,3 +247,41 @@ def test_a_round_excuses_a_dead_domain_unless_another_host_fails(is_accident: bo
 def test_a_proxys_last_error_about_the_name_is_quoted(line: str, quoted: str) -> None:
     older = 'T ERR no certificate for shop.test error="older"'
     assert certificate_error([older, line], "shop.test") == (quoted or "older")
+
+
+@pytest.mark.parametrize(
+    ("last", "is_problem"), [(result(BAD, BAD), True), (result(SILENT), False), (result(BAD), False)]
+)
+def test_a_stopped_proxy_explains_no_error_of_a_running_one(last: Result, is_problem: bool) -> None:
+    disruptions = {"old": Disruption("", UrlState.STOPPED, is_of_proxy=True)}
+    assert bool(watched(result(GOOD, GOOD), last, last, disruptions=disruptions).record.failure) is is_problem
+
+
+def test_a_problem_names_a_dead_host_before_the_swarm_does() -> None:
+    dead = result(SILENT, GOOD, SILENT)
+    [problem] = url_problems([Watched("web", "prod", (DOMAIN,), watched(result(GOOD, GOOD, GOOD), dead, dead))])
+    assert problem.cause == "shop.test does not answer (no response from the proxy on n1)"
+
+
+def test_a_redirect_is_probed_for_its_own_status() -> None:
+    domain, redirect = targets_of("web", ServiceOptions(domains=("a.test",), redirects=("b.test",), expect_status=401))
+    assert domain.check.aliases == ("a.test", "b.test")
+    assert (redirect.check.url, redirect.check.expect_status) == ("https://b.test/", 301)
+
+
+@pytest.mark.parametrize(
+    ("digits", "address", "expected"),
+    [
+        ("00000000", "0.0.0.0", True),
+        ("0" * 32, "::", True),
+        ("0501000A", "10.0.1.5", True),
+        ("0000000000000000FFFF00000501000A", "10.0.1.5", True),
+        ("0502000A", "10.0.2.5", False),
+        ("00000000000000000000000001000000", "::1", False),
+    ],
+)
+def test_a_proxy_reaches_a_socket_on_its_own_network(digits: str, address: str, expected: bool) -> None:
+    others = "   1: 00000000:0016 00000000:0000 0A 0\n   2: 0901000A:1F90 0201000A:9C40 01 0\n"
+    addresses = listening_addresses(f"   0: {digits}:1F90 00000000:0000 0A 0\n{others}", 8080)
+    assert [str(one) for one in addresses] == [address]
+    assert is_reachable(addresses, ["10.0.1.0/24"]) is expected

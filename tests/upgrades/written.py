@@ -217,5 +217,6 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, {"x-skep": {"backup": "offsite"}}),
     stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "before_release": "without-stop"}}}),
     stack_file({**MARIADB, "x-skep": {"database": "mariadb", "verify": "check"}}, **USUAL_SETS),
+    stack_file({"x-skep": DOMAIN | {"redirect": ["www.example.org"]}}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`."""

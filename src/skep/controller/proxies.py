@@ -10,7 +10,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.logs import LogOptions
 from skep.planner.urls.advice import certificate_error
-from skep.planner.urls.proxies import Proxy, is_proxy, proxies_of
+from skep.planner.urls.proxies import Proxy, has_domain, is_proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, StreamsLogs, can
 from skep.system.logs import log
@@ -49,12 +49,17 @@ class Proxies:
 
     async def of(self, cluster: str, service: str) -> tuple[Proxy, ...] | None:
         """The proxies that can reach the service. If the Swarm cannot be read, the last known ones, or else None."""
+        swarm = await self.swarm(cluster)
+        return proxies_of(swarm, service) if swarm else None
+
+    async def swarm(self, cluster: str) -> SwarmData | None:
+        """The last listing, if any. It has the tasks of the proxies, and of the services with a domain."""
         readings = self._readings[cluster]
         async with readings.listing:
             if cluster and self._clock.monotonic_s() - readings.listed_s >= LISTING_S:
                 readings.swarm = await self._list(cluster) or readings.swarm
                 readings.listed_s = self._clock.monotonic_s()
-        return proxies_of(readings.swarm, service) if readings.swarm else None
+        return readings.swarm
 
     async def certificate_error(self, cluster: str, proxy: Proxy, name: str) -> str:
         """The proxy's last error about a certificate for this name. Empty if it has none, or its log is unreadable."""
@@ -72,9 +77,9 @@ class Proxies:
             async with asyncio.timeout(READ_S):
                 manager = await self._clusters.manager(cluster)
                 services = await manager.services()
-                ids = [service.id for service in services if is_proxy(service)]
-                if not ids:
+                if not any(map(is_proxy, services)):
                     return SwarmData((), (), (), {})
+                ids = [service.id for service in services if is_proxy(service) or has_domain(service)]
                 tasks = await manager.tasks({"service": ids, "desired-state": ["running"]})
                 return SwarmData(await manager.nodes(), services, tasks, {})
         except StaleTermError:

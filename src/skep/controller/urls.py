@@ -7,11 +7,12 @@ A probe asks for each domain of a service through DNS, and through each proxy by
 import asyncio
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.operations.listeners import Listeners
 from skep.controller.proxies import Proxies
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
@@ -20,11 +21,12 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.controller.status.views import has_ready_replica
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.urls import DomainView, UrlFault, UrlRecord, UrlReply, UrlState, UrlView
+from skep.model.urls import DomainView, UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState, UrlView
+from skep.planner.render.stack_service import origin_of
 from skep.planner.urls.disruptions import Disruptions, disruptions, may_need, outage_of
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.reports import Watched, url_problems, url_view, without_answers
-from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
+from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of, uncertified
 from skep.planner.urls.watch import INTERVAL_S, RELEASE_S, RETRY_S, Probe, Watch, after, labels_digest, stopped
 from skep.ports import Clock, UrlProbes
 from skep.store.documents import URLS_PATH, SpecDocument, spec_of
@@ -84,6 +86,7 @@ class Urls:
         self,
         probes: UrlProbes,
         proxies: Proxies,
+        listeners: Listeners,
         store: LeaderStore,
         catalog: SpecCatalog,
         observations: Observations,
@@ -94,6 +97,7 @@ class Urls:
     ) -> None:
         self._probes = probes
         self._proxies = proxies
+        self._listeners = listeners
         self._catalog = catalog
         self._observations = observations
         self._status = status
@@ -159,9 +163,9 @@ class Urls:
             self._tasks.start(name, name)
 
     def probe_soon(self, cluster: str) -> None:
-        """Probe the cluster's services that seem well, so that one alert can name all that an event has hit."""
+        """Probe the cluster's services, so that one alert can name an event and all that it has hit."""
         for name, service in self._services.items() if self._observations.is_ready() else ():
-            if service.watch.failing_s == math.inf and not service.lock.locked() and self._cluster(name) == cluster:
+            if not service.lock.locked() and self._cluster(name) == cluster:
                 self._tasks.wake(name)
 
     def follow_replicas(self, key: Key) -> None:
@@ -198,6 +202,7 @@ class Urls:
     async def _step(self, name: str) -> float | None:
         """Probe once, store a changed record, and return the pause. A dropped service's record is deleted."""
         if (service := self._services.get(name)) is None:
+            self._listeners.forget(name)
             self._publish()
             await self._records.put(name, None)
             return None
@@ -234,7 +239,8 @@ class Urls:
             return stopped(service.watch)
         at_s = self._clock.monotonic_s()
         wall_s = self._clock.wall_s()
-        results = await asyncio.gather(*(self._ask(service, target, view.cluster) for target in targets))
+        requests = asyncio.gather(*(self._ask(service, target, view.cluster) for target in targets))
+        results, unreachable = await asyncio.gather(requests, self._unreachable(spec, view.cluster))
         needed = await self._needed(spec)
         probe = Probe(
             results=tuple(results),
@@ -242,11 +248,18 @@ class Urls:
             wall_s=wall_s,
             labels=labels_digest(spec),
             is_rolled_out=view.converged,
-            disruptions=await self._disruptions(spec.name, needed, view.cluster),
+            disruptions=await self._disruptions(spec, needed, view.cluster),
             is_maintained=view.cluster in self._observations.drains().maintained,
             is_releasing=any(self._is_releasing(document) for document, _ in needed),
+            unreachable=unreachable,
         )
         return after(service.watch, probe)
+
+    async def _unreachable(self, spec: WorkloadSpec, cluster: str) -> str:
+        """Name the replicas that no proxy can reach. No request shows them, because the router retries with others."""
+        port = origin_of(spec).options.port
+        swarm = await self._proxies.swarm(cluster) if port else None
+        return await self._listeners.unreachable(cluster, swarm, spec.name, port) if swarm else ""
 
     async def _ask(self, service: _Service, target: Target, cluster: str) -> Result:
         """Send the requests of one target. A URL goes through the proxies only while it fails, to find the cause."""
@@ -259,7 +272,7 @@ class Urls:
         if end := service.dead_ends.get(target):
             return Result(target, end[1], await self._ask_proxies(name, target, cluster))
         outside, inside = await asyncio.gather(
-            self._probes.probe(target.check), self._ask_proxies(name, target, cluster)
+            self._request(target, target.check), self._ask_proxies(name, target, cluster)
         )
         result = Result(target, outside, inside)
         is_silent = outside.fault in (UrlFault.NAME, UrlFault.CONNECTION)
@@ -267,12 +280,23 @@ class Urls:
             service.dead_ends[target] = now_s, outside  # a wait must not lose 10 s on it in each probe
         return result
 
+    async def _request(self, target: Target, check: UrlCheck) -> UrlReply:
+        """Send one request. A target that needs no certificate is asked again if it has no trusted one."""
+        reply = await self._probes.probe(check)
+        if reply.fault is not UrlFault.CERTIFICATE or target.needs_certificate:
+            return reply
+        return replace(await self._probes.probe(replace(check, verifies=False)), is_untrusted=True)
+
     async def _ask_proxies(self, service: str, target: Target, cluster: str) -> tuple[ProxyReply, ...] | None:
         async def ask(proxy: Proxy) -> ProxyReply:
-            reply = await self._probes.probe(target.through(proxy))
+            reply = await self._request(target, target.through(proxy))
             if reply.fault is not UrlFault.CERTIFICATE:
                 return ProxyReply(proxy, reply)
-            return ProxyReply(proxy, reply, await self._proxies.certificate_error(cluster, proxy, target.name))
+            failure = ProxyReply(proxy, reply, await self._proxies.certificate_error(cluster, proxy, target.name))
+            if not target.is_routed:
+                return failure
+            unverified = await self._probes.probe(replace(target.through(proxy), verifies=False))
+            return uncertified(target, failure, unverified)
 
         proxies = await self._proxies.of(cluster, service)
         return None if proxies is None else tuple(await asyncio.gather(*map(ask, proxies)))
@@ -283,13 +307,13 @@ class Urls:
         return [(document, other) for document, other in others if other and may_need(spec, other)]
 
     async def _disruptions(
-        self, name: str, needed: Sequence[tuple[SpecDocument, WorkloadSpec]], cluster: str
+        self, service: WorkloadSpec, needed: Sequence[tuple[SpecDocument, WorkloadSpec]], cluster: str
     ) -> Disruptions:
         """The known events that may explain a failure, such as a stopped database or a node that is down."""
         specs = {spec.name: spec for _, spec in needed}
         views = await self._status.views_of([document for document, _ in needed])
         problems = self._status.monitor.known_problems.values()
-        return disruptions(name, cluster, ((specs[view.name], view) for view in views), problems)
+        return disruptions(service, cluster, ((specs[view.name], view) for view in views), problems)
 
     def _is_releasing(self, document: SpecDocument) -> bool:
         """Whether the workload has just been changed, or its rollout or restart is under way."""

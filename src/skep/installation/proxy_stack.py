@@ -3,6 +3,8 @@
 import json
 import re
 
+from skep.model.domains import is_lan_name
+
 PROXY_FILE = "stacks/proxy/compose.yaml"
 DNS_ADVICE = (
     "Each manager will run a proxy. Point your DNS names at one of them, or at an address that moves between them: "
@@ -10,19 +12,7 @@ DNS_ADVICE = (
 )
 
 _EXAMPLE_DOMAINS = ("example.com", "example.net", "example.org")
-_PRIVATE_ENDINGS = (
-    "corp",
-    "example",
-    "home",
-    "internal",
-    "invalid",
-    "lan",
-    "local",
-    "localdomain",
-    "localhost",
-    "test",
-)
-"""The usual top-level domains that are no public suffix. The full list of public ones changes too often to ship."""
+_RESERVED_ENDINGS = ("example", "invalid", "test")
 
 _STACK = """\
 # Traefik answers on ports 80 and 443 of every manager. Each gets its own certificates from Let's Encrypt.
@@ -117,7 +107,7 @@ def email_warning(email: str) -> str:
     """A warning if Let's Encrypt is known to refuse the address, or "". A private authority may accept it."""
     domain = email.rpartition("@")[2].lower()
     ending = domain.rpartition(".")[2]
-    if domain in _EXAMPLE_DOMAINS or ending in _PRIVATE_ENDINGS or ending.isdigit():
+    if domain in _EXAMPLE_DOMAINS or is_lan_name(domain) or ending in _RESERVED_ENDINGS or ending.isdigit():
         harm = f"the proxy will get no certificates, because Let's Encrypt refuses addresses at {domain}"
         return f"{harm}. Put your real address into {PROXY_FILE}"
     return ""

@@ -39,6 +39,27 @@ def router_labels(service: str, options: ServiceOptions) -> dict[str, str]:
         labels[f"traefik.http.routers.{router}.rule"] = f"Host(`{domain}`)"
         labels[f"traefik.http.routers.{router}.service"] = name
         labels[f"traefik.http.routers.{router}.middlewares"] = middlewares
+    return labels | _redirect_labels(name, options)
+
+
+def _redirect_labels(name: str, options: ServiceOptions) -> dict[str, str]:
+    """The routers that redirect to the first domain. Only the origin is replaced, so the path and the query stay.
+
+    The user's middlewares are left out, or a visitor would have to log in under both names.
+    """
+    if not options.redirects:
+        return {}
+    middleware = f"traefik.http.middlewares.{name}-redirect.redirectRegex"
+    labels = {
+        f"{middleware}.regex": "^https?://[^/?]+",
+        f"{middleware}.replacement": f"https://{options.domains[0]}",
+        f"{middleware}.permanent": "true",
+    }
+    for number, domain in enumerate(options.redirects, start=1):
+        router = f"traefik.http.routers.{name}-redirect-{number}"
+        labels[f"{router}.rule"] = f"Host(`{domain}`)"
+        labels[f"{router}.service"] = name
+        labels[f"{router}.middlewares"] = f"{name}-mark,{name}-redirect"
     return labels
 
 

@@ -57,6 +57,7 @@ class ServiceOptions:
     database: the server whose recipe takes the place of `dump` and `load`. `dump_of` is then the volume of its data.
     domains: the names that its generated router serves, in lower-case ASCII. The router's labels are in its body.
     port, middlewares: the container's port that the router leads to, and the user's Traefik middlewares on the way.
+    redirects: the names that redirect to the first domain.
     hidden: the texts in its commands and labels that come from an encrypted `.env`. They are hidden like variables.
     compose: its file has `x-skep.compose`, and so was read by Compose's rules.
     image_check: it has a domain, and relies on the `HEALTHCHECK` of its built image.
@@ -86,9 +87,15 @@ class ServiceOptions:
     domains: tuple[str, ...] = ()
     port: int = 0
     middlewares: tuple[str, ...] = ()
+    redirects: tuple[str, ...] = ()
     hidden: tuple[str, ...] = field(default=(), repr=False)
     compose: bool = False
     image_check: bool = False
+
+    @property
+    def routed_names(self) -> tuple[str, ...]:
+        """All names that have a generated router: the domains, and those that redirect."""
+        return (*self.domains, *self.redirects)
 
     @property
     def is_dumped(self) -> bool:

@@ -28,6 +28,8 @@ class UrlCheck:
     ca: certificates in PEM form, which are trusted instead of the system's.
     expect_status: the only status that counts as an answer, or 0 for any from 200 to 299.
     mark: the value that `ROUTER_HEADER` must have, if any. With a mark, any status below 500 counts by default.
+    aliases: all names of the service. A check with a mark follows redirects among them.
+    verifies: the certificate must be trusted.
     """
 
     url: str = field(repr=False)
@@ -35,6 +37,8 @@ class UrlCheck:
     ca: str = field(default="", repr=False)
     expect_status: int = 0
     mark: str = ""
+    aliases: tuple[str, ...] = ()
+    verifies: bool = True
 
     @classmethod
     def of(cls, options: ServiceOptions) -> "UrlCheck":
@@ -46,7 +50,7 @@ class UrlCheck:
         return 200 <= status < (500 if self.mark else 300)
 
     def is_answer(self, reply: "UrlReply") -> bool:
-        return self.accepts(reply.status) and (reply.is_marked or not self.mark)
+        return self.accepts(reply.status) and (reply.is_marked or not self.mark) and not reply.is_endless
 
 
 class UrlFault(StrEnum):
@@ -64,6 +68,8 @@ class UrlReply:
 
     `valid_s` has the wall times between which the certificate is valid.
     `is_marked`: the response has the check's mark, so it has passed the service's own router.
+    `is_endless`: the response begins a loop of redirects.
+    `is_untrusted`: its certificate is not trusted, which a name in a LAN is allowed.
     """
 
     detail: str
@@ -71,6 +77,8 @@ class UrlReply:
     fault: UrlFault | None = None
     valid_s: tuple[float, float] | None = None
     is_marked: bool = False
+    is_endless: bool = False
+    is_untrusted: bool = False
 
 
 class UrlState(StrEnum):
@@ -113,6 +121,8 @@ class DomainView:
     then says where to point the name. `hasAnswered`: the name has answered at some time, also under an earlier leader.
     `isRouted`: it is a `domain`, and no mere `url`. `isServed`: it answers through a proxy, whatever DNS says.
     `isNew`: it has never answered, and no proxy responds for it, as before its first certificate.
+    `withoutCertificate` is its state if certificates are ignored. It is unknown unless they are the only obstacle
+    to a response. `unreachable` names the replicas that listen only where no proxy reaches them.
     """
 
     name: str
@@ -126,6 +136,8 @@ class DomainView:
     is_routed: bool = False
     is_served: bool = False
     is_new: bool = False
+    without_certificate: UrlState = UrlState.UNKNOWN
+    unreachable: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +181,7 @@ class UrlRecord:
     expiring_s: the end of a certificate, if that is near. `expiring` is the domain that has it.
     down, advice: the domains that the problem is about, and its advice.
     answered: the domains that have answered at some time. `reached` has those that have done so through DNS.
+    unreachable: the cause of the problem about replicas that no proxy reaches.
     """
 
     labels: str = ""
@@ -182,3 +195,4 @@ class UrlRecord:
     answered: tuple[str, ...] = ()
     reached: tuple[str, ...] = ()
     proxy_failures: tuple[ProxyFailure, ...] = ()
+    unreachable: str = ""

@@ -81,6 +81,7 @@ _FIELDS = {
     "x-skep.middlewares": ("Middlewares",),
     "x-skep.overlap": ("Overlap",),
     "x-skep.port": ("DomainPort",),
+    "x-skep.redirect": ("Redirect",),
     "x-skep.replicas_per_run": ("ReplicasPerRun",),
     "x-skep.schedule": ("Schedule",),
     "x-skep.timeout": ("Timeout",),

@@ -83,6 +83,7 @@ class OptionsPart(Properties):
     domains: tuple[Annotated[str, validated_by(domain_fault)], ...] = ()
     port: Annotated[int, msgspec.Meta(ge=1, le=65535)] = 0
     middlewares: tuple[Annotated[str, validated_by(middleware_fault)], ...] = ()
+    redirects: tuple[Annotated[str, validated_by(domain_fault)], ...] = ()
     hidden: tuple[str, ...] = ()
     compose: bool = False
     image_check: bool = False

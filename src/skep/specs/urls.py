@@ -76,6 +76,7 @@ def shown_settings(options: ServiceOptions) -> dict[str, str]:
         "Domain": ", ".join(options.domains),
         "DomainPort": str(options.port or ""),
         "Middlewares": ", ".join(options.middlewares),
+        "Redirect": ", ".join(options.redirects),
         "URL": without_query(options.url),
         "ConnectTo": options.connect_to,
         "Ca": options.ca and f"sha256:{hashlib.sha256(options.ca.encode()).hexdigest()[:12]}",

@@ -4,7 +4,10 @@ import asyncio
 import re
 import socket
 import ssl
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from http import HTTPStatus
 from urllib.parse import quote, urljoin, urlsplit
 
 import aiohttp
@@ -19,6 +22,13 @@ from skep.model.urls import PROBE_S, UrlCheck, UrlFault, UrlReply
 from skep.system.http_client import connection_cause, system_tls_context, trusting
 
 REDIRECTS_MAX = 5
+"""The most redirects before the page of a URL."""
+
+BROWSER_REDIRECTS_MAX = 20
+"""Browsers give up after this many redirects."""
+
+REPEATS_MAX = 3
+"""The same redirect may come this often, for example to set cookies. More are a loop."""
 
 ORIGIN_MAX = 300
 """Characters of a redirect's target in a message. No real host name is longer."""
@@ -42,21 +52,31 @@ class HttpProbes:
         self._timeout_s = timeout_s
 
     async def probe(self, check: UrlCheck) -> UrlReply:
+        """A domain's first response stands if the way behind its redirect is too slow, or cannot be followed."""
+        first: UrlReply | None = None
         try:
             async with asyncio.timeout(self._timeout_s), _session(check) as session:
-                return await _follow(session, check)
+                visit = _Visit(session, check.connect_to)
+                if not check.mark:
+                    return await _follow(visit, check)
+                response = await visit.get(_as_written(check.url))
+                first = _domain_reply(check, response)
+                is_followed = check.is_answer(first) and not check.expect_status
+                return await _behind_redirects(visit, check, response) if is_followed else first
         except TimeoutError:
-            return UrlReply(f"no response within {self._timeout_s:g} s", fault=UrlFault.CONNECTION)
+            return first or UrlReply(f"no response within {self._timeout_s:g} s", fault=UrlFault.CONNECTION)
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            return _failure(error)
+            return first or _failure(error)
 
 
 def _session(check: UrlCheck) -> aiohttp.ClientSession:
     tls = trusting(pem=check.ca) if check.ca else system_tls_context()
     return aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(ssl=tls, resolver=_Resolver(), use_dns_cache=False, force_close=True),
+        connector=aiohttp.TCPConnector(
+            ssl=tls if check.verifies else False, resolver=_Resolver(), use_dns_cache=False, force_close=True
+        ),
         headers={"User-Agent": f"skep/{__version__}"},
-        cookie_jar=aiohttp.CookieJar(unsafe=True),  # also keeps the cookies of an IP address, for a redirect
+        cookie_jar=aiohttp.DummyCookieJar(),
         response_class=_Response,
         auto_decompress=False,
         max_line_size=HEADER_BYTES_MAX,
@@ -65,29 +85,82 @@ def _session(check: UrlCheck) -> aiohttp.ClientSession:
     )
 
 
-async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
-    """Request the URL, and follow redirects within its origin.
+class _Visit:
+    """The requests of one probe. They go to the address `connect_to`, if one is given.
+
+    The Host header, the TLS name and the cookies stay those of the URL.
+    """
+
+    def __init__(self, session: aiohttp.ClientSession, connect_to: str) -> None:
+        self._session = session
+        self._connect_to = connect_to
+        self._cookies = aiohttp.CookieJar(unsafe=True, quote_cookie=False)  # also keeps those of an IP address
+
+    async def get(self, url: URL) -> "_Response":
+        peer = URL(f"//{self._connect_to}") if self._connect_to else url
+        headers = {"Host": url.host_port_subcomponent or ""}
+        if cookies := self._cookies.filter_cookies(url):
+            headers["Cookie"] = "; ".join(f"{name}={cookie.coded_value}" for name, cookie in cookies.items())
+        async with self._session.get(
+            url.with_host(peer.raw_host or "").with_port(peer.explicit_port or url.port),
+            headers=headers,
+            server_hostname=(url.raw_host or "").rstrip(".") if url.scheme == "https" else None,
+            allow_redirects=False,
+        ) as response:
+            assert isinstance(response, _Response)
+            self._cookies.update_cookies(response.cookies, url)
+            return response
+
+
+async def _follow(visit: _Visit, check: UrlCheck) -> UrlReply:
+    """Request a URL, and follow redirects within its origin.
 
     A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service.
-    With a mark, the first response counts.
     """
     url = _as_written(check.url)
     remark = f", after {REDIRECTS_MAX} redirects"
     for _ in range(REDIRECTS_MAX + 1):
-        response = await _get(session, url, check.connect_to)
-        location = response.headers.get("Location")
-        if check.mark or check.accepts(response.status) or not (location and 300 <= response.status < 400):
+        response = await visit.get(url)
+        if check.accepts(response.status) or (target := _redirect(url, response)) is None:
             remark = ""
             break
-        target = _as_written(urljoin(str(url), location))
         if (target.scheme, target.raw_host, target.port) != (url.scheme, url.raw_host, url.port):
             remark = f", a redirect to {shortened(ascii(str(target.origin()))[1:-1], ORIGIN_MAX)}"
             break
         url = target
-    is_marked = bool(check.mark) and check.mark in response.headers.getall(ROUTER_HEADER, ())
-    if check.mark and not is_marked and check.accepts(response.status):
-        remark = ", but not from the service's router"
+    return UrlReply(f"HTTP {response.status}{remark}", response.status, valid_s=response.valid_s)
+
+
+def _domain_reply(check: UrlCheck, response: "_Response") -> UrlReply:
+    is_marked = check.mark in response.headers.getall(ROUTER_HEADER, ())
+    remark = ", but not from the service's router" if not is_marked and check.accepts(response.status) else ""
     return UrlReply(f"HTTP {response.status}{remark}", response.status, valid_s=response.valid_s, is_marked=is_marked)
+
+
+async def _behind_redirects(visit: _Visit, check: UrlCheck, response: "_Response") -> UrlReply:
+    """The reply of a domain's first response, unless it leads into a loop or to an error of the same service."""
+    first = _domain_reply(check, response)
+    url = _as_written(check.url)
+    names = {url.raw_host, *check.aliases}
+    taken: Counter[tuple[URL, URL]] = Counter()
+    while (target := _redirect(url, response)) and target.raw_host in names and target.is_default_port():
+        taken[url, target] += 1
+        if taken[url, target] > REPEATS_MAX or taken.total() > BROWSER_REDIRECTS_MAX:
+            return replace(first, detail=f"{first.detail}, in a loop of redirects", is_endless=True)
+        url = target.with_port(None).with_scheme("https")  # as the proxy redirects HTTP
+        response = await visit.get(url)
+        reply = _domain_reply(check, response)
+        if not reply.is_marked:
+            break
+        if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            return replace(first, detail=f"{reply.detail}, after a redirect", status=reply.status)
+    return first
+
+
+def _redirect(url: URL, response: "_Response") -> URL | None:
+    """The target of the response to `url`, or None unless it is a redirect."""
+    location = response.headers.get("Location")
+    return _as_written(urljoin(str(url), location)) if location and 300 <= response.status < 400 else None
 
 
 def _as_written(url: str) -> URL:
@@ -96,19 +169,6 @@ def _as_written(url: str) -> URL:
     target = f"{parts.path or '/'}?{parts.query}" if parts.query else parts.path or "/"
     escaped = re.sub(r'[^!-~]|["<>]', lambda found: quote(found[0], errors="surrogateescape"), target)
     return URL(f"{URL(url).origin()}{escaped}", encoded=True)
-
-
-async def _get(session: aiohttp.ClientSession, url: URL, connect_to: str) -> "_Response":
-    """Request `url`, from the address `connect_to` if one is given. The Host header and the TLS name stay the URL's."""
-    peer = URL(f"//{connect_to}") if connect_to else url
-    async with session.get(
-        url.with_host(peer.raw_host or "").with_port(peer.explicit_port or url.port),
-        headers={"Host": url.host_port_subcomponent or ""},
-        server_hostname=(url.raw_host or "").rstrip(".") if url.scheme == "https" else None,
-        allow_redirects=False,
-    ) as response:
-        assert isinstance(response, _Response)
-        return response
 
 
 def _failure(error: Exception) -> UrlReply:

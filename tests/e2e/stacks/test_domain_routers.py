@@ -25,19 +25,20 @@ NAMES = ("shop.test", "www.shop.test", "auth.test", "lan.test", "broken.test")
 
 @dataclass(frozen=True)
 class Site:
-    """A Swarm of one node, with the proxy. `root` has signed its certificates."""
+    """A Swarm of one node, with the proxy. `root` has signed its certificates. Its `image` has a shell."""
 
     skep: ProxiedSkep
     folder: Path
     root: str
+    image: str
 
     def deploy(self, name: str, text: str) -> str:
         file = self.folder / f"{name}.yml"
         file.write_text(text)
         return self.skep.run("stack", "deploy", "-c", str(file), "--resolve-image=never", name)
 
-    def get(self, host: str, path: str = "/") -> tuple[int, str | None] | str:
-        """The status and the router's header, or else the error. The certificate must be valid for `host`."""
+    def get(self, host: str, path: str = "/", header: str = ROUTER_HEADER) -> tuple[int, str | None] | str:
+        """The status and one header, or else the error. The certificate must be valid for `host`."""
         context = ssl.create_default_context(cadata=self.root)
         try:
             with self.skep.engine.network(), closing(http.client.HTTPConnection(NAME_SERVER, 443, WITHIN_S)) as client:
@@ -45,7 +46,7 @@ class Site:
                 client.sock = context.wrap_socket(client.sock, server_hostname=host)
                 client.request("GET", path, headers={"Host": host})
                 response = client.getresponse()
-                return response.status, response.getheader(ROUTER_HEADER)
+                return response.status, response.getheader(header)
         except OSError as error:
             return str(error)
 
@@ -54,7 +55,7 @@ class Site:
 def site(tmp_path: Path) -> Iterator[Site]:
     with host_engine() as engine, pebble(engine, tmp_path / "pebble") as authority:
         engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1")
-        authority.build_traefik()
+        image = authority.build_traefik()
         for name in NAMES:
             engine.set_address(name, NAME_SERVER)
         enter = "nsenter", "--net", f"--target={engine.pid}"
@@ -62,7 +63,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
         try:
             skep.start()
             skep.run("image", "example")
-            site = Site(skep, tmp_path, authority.root)
+            site = Site(skep, tmp_path, authority.root, image)
             site.deploy("proxy", OLD_PROXY.read_text().replace("- /var/run/", f"- {engine.folder}/"))
             yield site
         finally:
@@ -101,3 +102,59 @@ def test_each_response_of_the_router_carries_its_header(site: Site) -> None:
     del services["auth"]["x-skep"]
     print(site.deploy("shop", json.dumps({"services": services})))
     eventually(lambda: site.get("auth.test"), (404, None))
+
+
+SERVE = "mkdir -p /www; cd /www; echo ok >index.html; httpd -f -p"
+READ_HEAD = "while read line && [ $${#line} -gt 1 ]; do :; done"
+LOOP = f"nc -ll -p 8080 -e sh -c '{READ_HEAD}; printf \"HTTP/1.0 301 Moved\\r\\nLocation: /\\r\\n\\r\\n\"'"
+OWN_ADDRESS = "$$(ip -o -4 address | grep -o '10\\.77\\.0\\.[0-9]*' | head -1)"
+PROXY_ADDRESS = "$$(ip -o -4 address | grep -o '10\\.0\\.[0-9]*\\.[0-9]*' | head -1)"
+
+
+@pytest.mark.timeout(900)
+def test_a_release_succeeds_only_if_visitors_get_a_page(site: Site) -> None:
+    """The stacks are judged side by side. Of `split`, only the first replica listens on the proxy's network."""
+    (site.folder / "ca.pem").write_text(site.root)
+    trusted = {"ca_file": "ca.pem"}
+    split = f"at={OWN_ADDRESS}; [ $$SLOT = 1 ] && at={PROXY_ADDRESS}; {SERVE} $$at:8080"
+    stacks: dict[str, tuple[str, dict[str, Any]]] = {
+        "loop": (LOOP, {"domain": "broken.test", **trusted}),
+        "badlan": (LOOP.replace("301 Moved", "500 Error"), {"domain": "bad.lan"}),
+        "nodns": (f"{SERVE} 127.0.0.1:8080", {"domain": "not-in-dns.test", **trusted}),
+        "split": (split, {"domain": "auth.test", **trusted}),
+        "shop": (f"{SERVE} 8080", {"domain": "shop.test", "redirect": "www.shop.test", **trusted}),
+        "wiki": (f"{SERVE} 8080", {"domain": "wiki.lan"}),
+    }
+    for name, (script, settings) in stacks.items():
+        web = {
+            "image": site.image,
+            "entrypoint": ["sh", "-c", script],
+            "environment": {"SLOT": "{{.Task.Slot}}"},
+            "stop_grace_period": "1s",
+            "deploy": {"endpoint_mode": "dnsrr", "replicas": 2 if name in ("split", "shop") else 1},
+            "x-skep": {"port": 8080, "connect_to": NAME_SERVER, **settings},
+        }
+        network = {"ipam": {"config": [{"subnet": "10.77.0.0/24"}]}} if name == "split" else {}
+        site.deploy(name, json.dumps({"services": {"web": web}, "networks": {"default": network}}))
+
+    path = "/a%2Fb/c?next=https://x.test/&d=$1"
+    eventually(lambda: site.get("www.shop.test", path, "Location"), (301, f"https://shop.test{path}"))
+    site.skep.run("wait", "stack/shop", "stack/wiki")
+    print(site.skep.run("status"))
+    for name, cause in {
+        "split": "1 of 2 replicas cannot get visitors from the proxy: split_web.2 listens only at 10.77.0.",
+        "loop": "HTTP 301, in a loop of redirects",
+        "badlan": "HTTP 500",
+        "nodns": "HTTP 502, and untrusted certificate",
+    }.items():
+        failed = site.skep.call("wait", f"stack/{name}")
+        print(failed.stderr)
+        assert failed.returncode == 1
+        assert cause in failed.stderr
+        assert "[DeployFailed]" in failed.stderr
+
+    def problems() -> dict[str, str]:
+        return {one["name"]: one["reason"] for one in site.skep.read("status")["problems"] if one["kind"] == "workload"}
+
+    dead = dict.fromkeys(("loop_web", "badlan_web", "nodns_web"), "UrlFailing")
+    eventually(problems, dead | {"split_web": "ReplicasUnreachable"})

@@ -170,6 +170,21 @@ def test_a_domain_without_dns_fails_no_install(site: Site, capsys: pytest.Captur
     assert ("first certificate" in output, f"warning: {DOMAIN} does not answer" in output) == (False, True)
 
 
+@pytest.mark.parametrize(("name", "problems"), [(DOMAIN, ["UrlFailing"]), ("wiki.lan", [])])
+def test_a_release_is_judged_without_a_certificate(site: Site, name: str, problems: list[str]) -> None:
+    probes = site.sim.url_probes
+    probes.is_trusted = False
+    probes.sites[f"https://{name}/"] = probes.sites[site.url]
+    keys: dict[str, Any] = {"x-skep": {"domain": name, "port": 80}}
+    assert "was not seen to answer within 2m: HTTP 502" in site.failure("deaf", **keys)
+    assert "Check that the container listens" in site.last_lines()
+    assert site.release("1", **keys) == DEPLOYED
+    site.sleep(180)
+    assert [problem["reason"] for problem in site.laptop.get("/v1/status")["problems"]] == problems
+    assert "stack/shop was rolled back" in site.failure("deaf", **keys)
+    assert site.results() == ["failed", "succeeded", "failed", "succeeded"]
+
+
 def test_a_failure_through_dns_fails_no_release(site: Site) -> None:
     site.release("1")
     site.sim.url_probes.dns[DOMAIN] = None

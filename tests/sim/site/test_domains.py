@@ -6,11 +6,14 @@ from dataclasses import replace
 import pytest
 
 from skep.model.alerts import Message
+from skep.model.exec import STDOUT, ExecRequest
 from skep.model.spec import Key, StackSpec
 from skep.model.urls import DomainView, UrlView
 from skep.planner.alerts.text import text_of, title_of
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
+from tests.fakes.engine import FakeEngine
+from tests.fakes.process import EchoProcess
 from tests.sim.loop import run
 from tests.sim.maintenance.maintained import ANN, Fleet
 from tests.sim.own_hosts import A, B, C, D, E, managers, workers
@@ -58,10 +61,13 @@ class Site(Fleet):
             await self.publish(name, settings, B)
         await self.clock.sleep(150)
 
-    async def deploy(self, name: str, text: str) -> None:
+    async def send(self, name: str, text: str) -> None:
         files = {"/stack.yml": text.encode(), "/.env": b""}
         contents = read_stack(["/stack.yml"], name, Host(files.__getitem__, {}, "/")).contents
         await self.core.commands.apply(request(StackSpec(name, contents)), ANN)
+
+    async def deploy(self, name: str, text: str) -> None:
+        await self.send(name, text)
         await self.sim.converged(300)
 
     async def publish(self, name: str, settings: str, address: str | None) -> None:
@@ -241,5 +247,56 @@ def test_a_proxy_in_the_routing_mesh_is_probed_also_when_skep_does_not_manage_it
             (C, True),
         ]
         assert site.messages() == []
+
+    served(body)
+
+
+@pytest.mark.parametrize("keys", ["ports: ['2222:22']", "ports: ['8443:443'], networks: [proxy]"])
+def test_a_stopped_stack_hides_no_outage_of_another(keys: str) -> None:
+    async def body(site: Site) -> None:
+        networks = "{proxy: {external: true}, default: {ipam: {config: [subnet: 10.93.0.0/24]}}}"
+        await site.deploy("git", f"services: {{web: {{image: 'web:1', {keys}}}}}\nnetworks: {networks}")
+        await site.clock.sleep(60)
+        await site.core.lifecycle.carry_out("stop", Key.parse("stack/git"), (), ANN)
+        site.probes.sites["https://shop.test/"] = lambda: 502
+        await site.clock.sleep(120)
+        causes = [alert.cause for message in site.messages() for alert in message.problems]
+        assert causes == ["shop.test does not answer"]
+
+    served(body)
+
+
+class Sockets(EchoProcess):
+    """Prints one socket on port 80, as the kernel does."""
+
+    def __init__(self, request: ExecRequest, address: str) -> None:
+        super().__init__(request)
+        self._pieces = [(STDOUT, f"   0: {address}:0050 00000000:0000 0A 0\n".encode())]
+
+    async def read(self) -> tuple[int, bytes] | None:
+        return self._pieces.pop() if self._pieces else None
+
+
+def test_a_replica_on_the_wrong_network_fails_its_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(site: Site) -> None:
+        def run_cat(engine: FakeEngine, container: str, request: ExecRequest) -> Sockets:
+            services = site.site.swarm.services
+            [task] = (task for task in services.tasks() if task.container_id == container)
+            is_second = task.service_id == services.named("wiki_web").id and task.slot == 2
+            return Sockets(request, second if is_second else on_proxy)
+
+        on_proxy = "05005C0A"
+        second = "0500010A"
+        monkeypatch.setattr(FakeEngine, "exec", run_cat)
+        site.probes.sites["https://wiki.test/"] = lambda: 200
+        await site.send("wiki", APP.replace("SETTINGS", "{domain: wiki.test, port: 80}"))
+        await site.clock.sleep(200)
+        causes = {problem.reason: problem.cause for problem in await site.needs_you()}
+        [release] = await site.core.status.history(Key.parse("stack/wiki"))
+        assert release.result == "failed"
+        assert causes["ReplicasUnreachable"].endswith("wiki_web.2 listens only at 10.1.0.5")
+        second = on_proxy
+        await site.clock.sleep(90)
+        assert not await site.needs_you()
 
     served(body)

@@ -5,6 +5,7 @@ import pytest
 from skep.model.maintenance import RoundStep
 from skep.model.spec import Key
 from skep.model.transfers import TransferKind
+from skep.planner.urls.watch import INTERVAL_S
 from tests.sim.maintenance.maintained import ANN
 from tests.sim.own_hosts import B, C
 from tests.sim.site.installation import URL, Installation, installed
@@ -36,7 +37,7 @@ def test_each_problem_is_told_once_through_backups_and_restarts() -> None:
     installed(body)
 
 
-def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url() -> None:
+def test_a_stop_alarms_nobody() -> None:
     async def body(site: Installation) -> None:
         for key in (Key.parse("stack/shop"), DB):
             await site.core.lifecycle.carry_out("stop", key, (), ANN)
@@ -44,11 +45,23 @@ def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url() -> None:
             assert (await state(site), site.alerts()) == ("stopped", [])
             await site.core.lifecycle.carry_out("start", key, (), ANN)
             await site.clock.sleep(60)
-        await site.clock.sleep(10)  # between two probes, so that the Swarm misses the host before the URL is a problem
+
+    installed(body)
+
+
+@pytest.mark.parametrize("offset_s", [0, 1, 5, 20])
+def test_the_alert_of_a_dead_url_names_the_lost_host(offset_s: int) -> None:
+    """The first probe comes `offset_s` after the death. An early one fails before the Swarm misses the host."""
+
+    async def body(site: Installation) -> None:
+        await site.clock.sleep(90)
+        site.core.urls.hurry(FRONT)
+        await site.clock.sleep(INTERVAL_S - offset_s)
         site.site.switch(site.db_host, on=False)
-        await site.clock.sleep(900)
+        await site.clock.sleep(200)
         causes = {alert.reason: alert.cause for alert in site.alerts()}
-        assert (await state(site), "HostDown" in causes) == ("failing", True)
+        assert await state(site) == "failing"
+        assert "HostDown" in causes
         assert causes["UrlFailing"].startswith(f"{URL} does not answer (node {site.db_host}: host is down")
 
     installed(body)

@@ -113,11 +113,36 @@ async def test_two_stacks_or_services_of_one_request_cannot_share_a_domain(proje
     files = []
     for project.name in ("shop", "staging"):
         files.append(SourceFile(project.name, request_text(project.spec())))
+    with pytest.raises(InvalidError) as raised:
+        await project.core.commands.apply(files, Caller("ann"))
+    assert ["also belongs to" in fault.message for fault in raised.value.faults] == [True, True]
     project.db["x-skep"] = DOMAIN
-    for sent in (files, request(project.spec())):
-        with pytest.raises(InvalidError) as raised:
-            await project.core.commands.apply(sent, Caller("ann"))
-        assert ["also belongs to" in fault.message for fault in raised.value.faults] == [True, True]
+    assert "through `<<:`, give it `x-skep: {}`" in await refusal(project)
+
+
+@simulated
+async def test_redirect_restarts_nothing_and_clashes_like_a_domain(project: Project) -> None:
+    add_network(project)
+    project.web["x-skep"] = DOMAIN
+    await project.deploy()
+    project.web["x-skep"] = {**DOMAIN, "redirect": "www.test"}
+    plan = await project.send()
+    assert keys(plan) == ["x-skep.redirect"]
+    assert plan.totals.restarts == 0
+    project.name = "staging"
+    project.web["x-skep"] = {**DOMAIN, "domain": "www.test"}
+    assert "x-skep.domain: www.test also belongs to shop_web" in await refusal(project)
+    project.web["x-skep"] = {**DOMAIN, "domain": "staging.test", "redirect": "shop.test"}
+    assert "x-skep.redirect: shop.test also belongs to shop_web" in await refusal(project)
+
+
+@simulated
+async def test_plan_names_a_lan_name_and_the_provider_docker(project: Project) -> None:
+    add_network(project)
+    project.web["x-skep"] = {**DOMAIN, "domain": "wiki.lan", "middlewares": "auth@docker"}
+    notes = "\n".join((await project.send()).notes)
+    assert "warning: wiki.lan will answer 404, unless the proxy has the provider docker for auth@docker" in notes
+    assert "wiki.lan: A name in a LAN gets no public certificate" in notes
 
 
 @simulated

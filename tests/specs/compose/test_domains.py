@@ -98,6 +98,8 @@ def test_names_are_stored_as_browsers_send_them(written: object, domains: tuple[
         ("domain", "${EMPTY}.example.org", "check the variables"),
         ("domain", [], "at least one name"),
         ("domain", {"name": "a.test"}, "must be a string or a list"),
+        ("redirect", "https://www.example.org", "without https://"),
+        ("redirect", "Shop.example.org", "repeats a name of `domain`"),
         ("port", 0, "must be"),
         ("port", "80:8080", "must be"),
         ("middlewares", "auth,lan", "one Traefik middleware"),
@@ -117,6 +119,7 @@ def test_mistake_is_one_error_with_its_place(key: str, value: object, part: str)
         (web("x-skep: {domain: a.test}"), "domain: needs `port`"),
         (web("x-skep: {port: 80}"), "port: has no effect without a domain"),
         (web("x-skep: {middlewares: auth, url: 'https://a.test'}"), "middlewares: has no effect without a domain"),
+        (web("x-skep: {redirect: a.test}"), "redirect: has no effect without a domain"),
         (file("network_mode: host"), "together with network_mode"),
         (file("networks: [host]") + "networks: {host: {external: true}}", "with the network host"),
         (file("deploy: {replicas: 0}", schedule="@daily", url="https://a.test"), "has a schedule"),
@@ -189,3 +192,25 @@ def test_health_check_implies_start_first_unless_forbidden(lines: list[str], upd
     spec = body(read(file(*lines)))
     assert spec.get("UpdateConfig", {}).get("Order") == update
     assert spec.get("RollbackConfig", {}).get("Order") == rollback
+
+
+def test_redirect_only_adds_its_frozen_labels() -> None:
+    stack = read(file(redirect=["WWW.example.org"], middlewares="auth"))
+    before = body(read(file(middlewares="auth")))
+    name = "st-web-4b469a909c64"
+    added = {
+        f"traefik.http.middlewares.{name}-redirect.redirectRegex.regex": "^https?://[^/?]+",
+        f"traefik.http.middlewares.{name}-redirect.redirectRegex.replacement": "https://shop.example.org",
+        f"traefik.http.middlewares.{name}-redirect.redirectRegex.permanent": "true",
+        f"traefik.http.routers.{name}-redirect-1.rule": "Host(`www.example.org`)",
+        f"traefik.http.routers.{name}-redirect-1.service": name,
+        f"traefik.http.routers.{name}-redirect-1.middlewares": f"{name}-mark,{name}-redirect",
+    }
+    assert body(stack) == before | {"Labels": before["Labels"] | added}
+    spec = StackSpec("st", stack.contents)
+    assert from_json(to_json(spec)) == spec
+
+
+def test_empty_settings_undo_a_merged_domain() -> None:
+    text = "services:\n  web: &app {image: a, x-skep: {domain: a.test, port: 80}}\n  worker: {<<: *app, x-skep: {}}\n"
+    assert [service.options.domains for service in read(text).contents.services] == [("a.test",), ()]

@@ -2,6 +2,7 @@
 
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.operations.listeners import Listeners
 from skep.controller.proxies import Proxies
 from skep.controller.urls import URLS, Urls
 
@@ -16,6 +17,7 @@ class UrlFeature(Feature):
         self.urls = Urls(
             probes,
             proxies,
+            Listeners(core.world.clusters, core.node_engines, clock),
             core.store,
             core.catalog,
             core.observations,

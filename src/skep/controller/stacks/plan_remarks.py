@@ -12,6 +12,7 @@ from skep.model.remarks import Remark, as_notes
 from skep.model.views import ServicePlanView
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.domains import lan_notes
 from skep.planner.stacks.objects import data_of
 from skep.planner.stacks.ports import port_remarks
 from skep.planner.volumes.paths import path_notes
@@ -24,6 +25,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey, services),
         *rollback_remarks(survey),
+        *lan_notes(survey.spec.contents.services),
         *_open_ports(survey, services),
     ]
 

@@ -235,7 +235,7 @@ def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanVi
 
 _RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")
 
-_ROUTER_KEYS = ("x-skep.domain", "x-skep.port", "x-skep.middlewares")
+_ROUTER_KEYS = ("x-skep.domain", "x-skep.port", "x-skep.middlewares", "x-skep.redirect")
 
 _DEPLOY_OPTION = "Stack.ResolveImage"
 """A field that the plans of services omit.

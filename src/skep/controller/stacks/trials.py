@@ -186,7 +186,7 @@ class Trials:
 
 def _with_domains(document: SpecDocument) -> dict[str, tuple[str, ...]]:
     services = stack_of(document.spec).contents.services
-    return {service.name: service.options.domains for service in services if service.options.domains}
+    return {service.name: service.options.routed_names for service in services if service.options.domains}
 
 
 def _proxies(document: SpecDocument) -> set[str]:

@@ -4,7 +4,8 @@ The *trial* is the last part of a deploy: each changed service with a domain mus
 must answer through a proxy. A changed proxy must serve those of the other stacks.
 
 A domain is *guarded* if it answered before the release. Only such a domain, or a crash,
-can cause a rollback. The probe through DNS plays no part.
+can cause a rollback. The probe through DNS plays no part. Before its first certificate, a domain is judged by its
+status alone.
 """
 
 import math
@@ -15,6 +16,7 @@ from skep.model.durations import duration_text
 from skep.model.urls import ANSWER_S, DomainView, UrlFault, UrlState
 from skep.planner.releases.changes import Change
 from skep.planner.stacks.deploy import ServiceState, ServiceStatus, Trial
+from skep.planner.urls.advice import LISTEN_EVERYWHERE
 from skep.planner.urls.watch import PROXY_LAG_S
 
 STAY_UP_S = 15.0
@@ -73,7 +75,7 @@ class TrialTimes:
 def is_guarded(domain: DomainView) -> bool:
     """Whether a release that starts now must keep the domain answering. A new leader may not have probed it yet."""
     if domain.proxies:
-        return any(proxy.answers for proxy in domain.proxies)
+        return any(proxy.answers for proxy in domain.proxies) or domain.without_certificate is UrlState.ANSWERING
     return domain.is_served or (domain.state is UrlState.UNKNOWN and domain.has_answered)
 
 
@@ -105,9 +107,12 @@ def judge_trial(facts: TrialFacts, times: TrialTimes) -> Trial:
 
 def _is_unexplained(domain: DomainView) -> bool:
     """Whether a running proxy gives no answer, and neither its certificate nor a known event explains that."""
-    has_proxy = any(proxy.fault is not UrlFault.CERTIFICATE for proxy in domain.proxies)
+    if domain.without_certificate is UrlState.UNKNOWN:
+        has_failed = any(proxy.fault is not UrlFault.CERTIFICATE for proxy in domain.proxies)
+    else:
+        has_failed = domain.without_certificate is UrlState.FAILING
     is_excused = bool(domain.cause) or domain.state in (UrlState.HALTED, UrlState.STOPPED)
-    return has_proxy and not (domain.is_served or is_excused)
+    return has_failed and not (domain.is_served or is_excused)
 
 
 def _watch_s(candidate: Candidate) -> float:
@@ -140,7 +145,21 @@ def _open_status(candidate: Candidate, facts: TrialFacts, times: TrialTimes) -> 
         if waited_s >= ANSWER_S and not (awaited.name in facts.guarded and awaited.name in times.silent_s):
             return ServiceStatus(ServiceState.FAILED, _unseen_text(awaited, facts))
         return _waiting(_awaited_text(awaited, facts))
-    return _unprobed_status(candidate, facts, max(end_s, times.rolled_out_s))
+    return _unprobed_status(candidate, facts, max(end_s, times.rolled_out_s)) or _unreachable_status(candidate, times)
+
+
+def _unreachable_status(candidate: Candidate, times: TrialTimes) -> ServiceStatus | None:
+    """The status of a changed service with replicas that no proxy reaches, or else None.
+
+    The former release may have had the same fault, so it causes no rollback.
+    """
+    unreachable = candidate.domains[0].unreachable if candidate.domains else ""  # a proxy's later ones are of others
+    if not (unreachable and candidate.change):
+        return None
+    if candidate.probed_s - times.rolled_out_s < SILENCE_S:
+        return _waiting(f"waiting up to {duration_text(SILENCE_S)}: {unreachable}")
+    advice = LISTEN_EVERYWHERE.removesuffix(".")
+    return ServiceStatus(ServiceState.FAILED, f"{unreachable}. {advice} (not rolled back: other replicas answer)")
 
 
 def _unprobed_status(candidate: Candidate, facts: TrialFacts, since_s: float) -> ServiceStatus | None:
@@ -164,7 +183,8 @@ def _awaited(candidate: Candidate, facts: TrialFacts, waited_s: float) -> Iterat
 
 
 def _is_new(domain: DomainView, facts: TrialFacts) -> bool:
-    return domain.is_new and domain.name not in facts.guarded
+    """Whether the domain lacks only its first certificate, as far as skep can see."""
+    return domain.is_new and (domain.name not in facts.guarded or domain.without_certificate is UrlState.ANSWERING)
 
 
 # --- Words

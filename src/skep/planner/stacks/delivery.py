@@ -79,7 +79,7 @@ def _rivals(stacks: Sequence[StackSpec], held: Mapping[str, Collection[str]]) ->
     """
     claimed = {stack.name: hosts_of(stack).union(held.get(stack.name, ())) for stack in stacks}
     for stack in stacks:
-        domains = {domain for service in stack.contents.services for domain in service.options.domains}
+        domains = {domain for service in stack.contents.services for domain in service.options.routed_names}
         if new := domains.difference(held.get(stack.name, ())):
             yield stack.name, {name for name, hosts in claimed.items() if new & hosts}
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.domains import PROXY_NETWORK
+from skep.model.domains import LAN_CERTIFICATE, MERGE_ADVICE, PROXY_NETWORK, is_lan_name
 from skep.model.errors import Fault
 from skep.model.json import list_at, number_at, object_at, value_at
 from skep.model.remarks import Remark
@@ -21,9 +21,10 @@ NO_PROXY = (
 NO_SWARM = "needs a Swarm. On a plain Engine, write Traefik's labels under `labels`, and use x-skep.url"
 
 
-def domain_path(service: StackService) -> str:
-    """The path of a service's `domain` in a stack file, for a fault."""
-    return f"services.{service.name}.x-skep.domain"
+def domain_path(service: StackService, name: str = "") -> str:
+    """The path of a service's `domain` in a stack file, for a fault. If `name` is redirected, that of `redirect`."""
+    key = "redirect" if name in service.options.redirects else "domain"
+    return f"services.{service.name}.x-skep.{key}"
 
 
 # --- Refusals
@@ -34,8 +35,10 @@ def router_faults(service: StackService) -> Iterator[Fault]:
     options = service.options
     networks = (value_at(network, "Target") for network in list_at(service.body, "TaskTemplate", "Networks"))
     if not options.domains:
-        if options.port or options.middlewares:
-            yield Fault("is missing, but the service has a port or middlewares for it", domain_path(service))
+        if options.port or options.middlewares or options.redirects:
+            yield Fault("is missing, but the service has a port, middlewares or redirects for it", domain_path(service))
+    elif both := sorted({*options.domains} & {*options.redirects}):
+        yield Fault("repeats a name of `domain`", domain_path(service, both[0]))
     elif options.schedule:
         yield Fault("needs a service that runs all the time, but this one has a schedule", domain_path(service))
     elif not (options.port and _is_routed(service) and PROXY_NETWORK in networks):
@@ -47,7 +50,7 @@ def without_lost_domains(service: StackService) -> StackService:
     """The service without its domains, if its spec lacks their labels. Another tool's deploy ignores `x-skep`."""
     if _is_routed(service):
         return service
-    return replace(service, options=replace(service.options, domains=(), port=0, middlewares=()))
+    return replace(service, options=replace(service.options, domains=(), redirects=(), port=0, middlewares=()))
 
 
 def _is_routed(service: StackService) -> bool:
@@ -74,12 +77,20 @@ def taken_domains(
     for other in after:
         for host in other.hosts:
             holders.setdefault(host, []).append(other)
+    reported: list[list[str]] = []
     for service in services:
         name = str(service.body["Name"])
-        for domain in service.options.domains:
+        for domain in service.options.routed_names:
             rival = next((other for other in holders.get(domain, ()) if other.name != name), None)
-            if rival and domain not in held.get(name, ()):
-                yield Fault(_taken(domain, rival, is_orphan=rival.name in orphans), domain_path(service))
+            if rival is None or domain in held.get(name, ()):
+                continue
+            twins = [one.name for one in services if domain in one.options.routed_names]
+            if len(twins) == 1:
+                yield Fault(_taken(domain, rival, is_orphan=rival.name in orphans), domain_path(service, domain))
+            elif twins not in reported:
+                reported.append(twins)
+                message = f"{domain} is set for the services {listing(twins)}, but only one can have it. {MERGE_ADVICE}"
+                yield Fault(message, domain_path(service, domain))
 
 
 def _taken(domain: str, rival: Reachable, *, is_orphan: bool) -> str:
@@ -113,14 +124,31 @@ def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]
                 )
             )
         for middleware in options.middlewares:
-            short = middleware.removesuffix("@swarm")
-            if "@" not in short and Definition("http", "middleware", short) not in defined:
-                yield (
-                    Remark.warning(
-                        f"{listing(list(options.domains))} will answer 404, because no service defines the "
-                        f"middleware {short} in its deploy.labels. For one from Traefik's own files, write {short}@file"
-                    )
-                )
+            if cause := _unknown_middleware(middleware, defined):
+                yield Remark.warning(f"{listing(list(options.domains))} will answer 404, {cause}")
+
+
+def _unknown_middleware(middleware: str, defined: Collection[Definition]) -> str:
+    """The reason why Traefik will not find a middleware, with the advice, or ""."""
+    short, _, provider = middleware.partition("@")
+    if provider == "docker":
+        return (
+            f"unless the proxy has the provider docker for {middleware}. skep's proxy has only the provider swarm: "
+            f"define the middleware in deploy.labels, and write {short}"
+        )
+    if provider in ("", "swarm") and Definition("http", "middleware", short) not in defined:
+        return (
+            f"because no service defines the middleware {short} in its deploy.labels. "
+            f"For one from Traefik's own files, write {short}@file"
+        )
+    return ""
+
+
+def lan_notes(services: Sequence[StackService]) -> list[Remark]:
+    """Name the domains that get no public certificate, unless their service has a private CA."""
+    without_ca = (service.options for service in services if not service.options.ca)
+    names = [name for options in without_ca for name in options.routed_names if is_lan_name(name)]
+    return [Remark(f"{listing(names)}: {LAN_CERTIFICATE.removesuffix('.')}")] if names else []
 
 
 def _bypassing_ports(service: StackService) -> list[str]:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from skep.model.errors import shortened
-from skep.model.urls import UrlCheck, UrlFault, UrlReply
+from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.targets import ProxyReply, Result
 
@@ -20,6 +20,15 @@ LOGGED_MAX = 300
 HOST_FIRST = "Begin with the failed host, and the services that wait for it. `skep status` has the steps for each."
 """For a target that is down while a host has failed and a needed service has no replica."""
 
+LISTEN_EVERYWHERE = (
+    "Make the program listen at the address 0.0.0.0. If it uses its host name, as Next.js does, set "
+    "HOSTNAME=0.0.0.0 in its environment."
+)
+
+_LOOP = (
+    "If the application forces HTTPS, make it trust the proxy's header X-Forwarded-Proto. If it prefers another "
+    "name, put that into x-skep.domain, and not into redirect."
+)
 _LOGS = "See the logs of the service and of its proxy."
 _LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
 _PORT = "The proxy may not reach the service. Check the port in its labels, and that both share a network."
@@ -59,6 +68,8 @@ _OF_DOMAINS: dict[UrlFault | int, str] = {
 
 def serving_advice(result: Result) -> str:
     """The advice for a target that is not served."""
+    if result.witness and result.witness.unverified and result.without_certificate is UrlState.FAILING:
+        return proxy_advice(result.target.check, ProxyReply(result.witness.proxy, result.witness.unverified))
     if result.witness:
         return _record_advice(result, result.witness) or proxy_advice(result.target.check, result.witness)
     if result.target.is_routed:
@@ -85,7 +96,9 @@ def _record_advice(result: Result, witness: ProxyReply) -> str:
 
 def url_advice(check: UrlCheck, reply: UrlReply) -> str:
     """The advice that one reply allows, without knowledge of the proxies."""
-    if check.mark and check.accepts(reply.status):
+    if reply.is_endless:
+        return _LOOP
+    if check.mark and not reply.is_marked and 0 < reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:
         return _NO_ROUTER
     if check.expect_status and 0 < reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:
         return f"x-skep.expect_status asks for HTTP {check.expect_status}. Check it, the path and the service's labels."
@@ -96,7 +109,7 @@ def proxy_advice(check: UrlCheck, one: ProxyReply) -> str:
     """The advice for a failure through a proxy, in which DNS has no part."""
     if one.logged:
         return (
-            "Mend the cause, and restart the proxy so that it orders the certificate again. "
+            "Fix the cause, and restart the proxy so that it orders the certificate again. "
             f"{one.proxy.service} on {one.proxy.node} logged: {one.logged}"
         )
     if one.reply.fault is UrlFault.CERTIFICATE:
@@ -127,6 +140,8 @@ def replica_advice(service: str, *, has_failed_release: bool) -> str:
 def way_advice(result: Result, *, is_new: bool = False) -> str:
     """The advice for a target that answers through a proxy, but not for visitors. `is_new`: it never has."""
     check = result.target.check
+    if result.outside.is_endless:
+        return f"Only the way through DNS has the loop. Check a CDN or balancer before the proxy. {_LOOP}"
     if result.outside.is_marked or (result.outside.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_new):
         return f"Only some requests fail. {_LOGS}"
     hosts = ", ".join(_host(one.proxy) for one in result.working)

@@ -5,14 +5,18 @@ which the URL goes on answering.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
 
+from skep.model.domains import PROXY_NETWORK
 from skep.model.overview import ProblemView
 from skep.model.spec import WorkloadSpec
 from skep.model.urls import UrlState
 from skep.model.views import KeyView
+from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.deploy import halt_of
 from skep.planner.urls.advice import replica_advice
+from skep.planner.urls.proxies import HTTP_PORT, HTTPS_PORT
 
 NOTICE_S = 300.0
 """A problem may be found this long after the domain that it has brought down."""
@@ -31,6 +35,7 @@ class Disruption:
     is_accident: a host has failed or a round has stopped, so no plan excuses a failure.
     is_of_cluster: the Swarm itself is in trouble, so its list of proxies may be out of date.
     is_own: it is the outage of the URL's own service, and so more than a suspect.
+    is_of_proxy: the workload matters only as a possible proxy, so it explains no response that another has sent.
     advice: what to do about a service that should have a ready replica. Empty for other events.
     """
 
@@ -40,6 +45,7 @@ class Disruption:
     is_accident: bool = False
     is_of_cluster: bool = False
     is_own: bool = False
+    is_of_proxy: bool = False
     advice: str = ""
 
 
@@ -58,12 +64,41 @@ def may_need(service: WorkloadSpec, other: WorkloadSpec) -> bool:
     is_for_runs = other.restart.is_one_shot and other.mode == "replicated" and not other.count
     if other.restart.once or other.schedule or is_for_runs:
         return False
-    if other.ports or "host" in other.networks:
-        return True
+    return _is_neighbour(service, other) or _is_entrance(service, other) or "host" in other.networks
+
+
+def _is_neighbour(service: WorkloadSpec, other: WorkloadSpec) -> bool:
+    """Whether `other` is in the service's stack, or is a backend on one of its networks. All stacks share `proxy`."""
     if service.stack and other.stack and service.stack.stack == other.stack.stack:
         return True
-    is_other_site = other.stack and (other.stack.options.url or other.stack.options.domains)
-    return not is_other_site and not set(service.networks).isdisjoint(other.networks)
+    has_url = other.stack and other.stack.options.url
+    has_router = any(label.lower().startswith("traefik.http.routers.") for label, _ in other.service_labels)
+    shared = set(service.networks).intersection(other.networks) - {PROXY_NETWORK}
+    return bool(shared) and not (has_url or has_router)
+
+
+def _is_entrance(service: WorkloadSpec, other: WorkloadSpec) -> bool:
+    """Whether `other` publishes the port of the service's probes, or is a web server on one of its networks."""
+    ports = [port for port in other.ports if port.protocol == "tcp"]
+    if any(port.published == _probed_port(service) for port in ports):
+        return True
+    is_web_server = any(port.published in (HTTP_PORT, HTTPS_PORT) or port.target == HTTPS_PORT for port in ports)
+    return is_web_server and not set(service.networks).isdisjoint(other.networks)
+
+
+def _probed_port(service: WorkloadSpec) -> int:
+    """The port to which the probe through DNS or `connect_to` connects."""
+    options = origin_of(service).options
+    url = urlsplit(options.url)
+    return urlsplit(f"//{options.connect_to}").port or url.port or (HTTP_PORT if url.scheme == "http" else HTTPS_PORT)
+
+
+def _explains_errors(service: WorkloadSpec, other: WorkloadSpec) -> bool:
+    """Whether an outage of `other` can explain a status such as 502.
+
+    A mere URL is judged through DNS, where a balancer may respond in place of a stopped proxy.
+    """
+    return _is_neighbour(service, other) or (_is_entrance(service, other) and not origin_of(service).options.domains)
 
 
 def outage_of(spec: WorkloadSpec, view: KeyView) -> UrlState | None:
@@ -78,7 +113,7 @@ def outage_of(spec: WorkloadSpec, view: KeyView) -> UrlState | None:
 
 
 def disruptions(
-    service: str, cluster: str, needed: Iterable[tuple[WorkloadSpec, KeyView]], problems: Iterable[ProblemView]
+    service: WorkloadSpec, cluster: str, needed: Iterable[tuple[WorkloadSpec, KeyView]], problems: Iterable[ProblemView]
 ) -> Disruptions:
     """The outages of the workloads that `service` needs, of the cluster and its nodes, and a round that has stopped."""
     found: dict[str, Disruption] = {}
@@ -87,7 +122,8 @@ def disruptions(
             found[f"{problem.id}/{problem.reason}"] = disruption
     for spec, view in needed:
         if view.cluster == cluster and (state := outage_of(spec, view)):
-            found[f"{view.key}/{state}"] = _of_workload(view, state, is_own=view.name == service)
+            outage = _of_workload(view, state, is_own=view.name == service.name)
+            found[f"{view.key}/{state}"] = replace(outage, is_of_proxy=not _explains_errors(service, spec))
     return found
 
 

@@ -6,11 +6,13 @@ A proxy is its running task on one node. It serves the services with which it sh
 
 from dataclasses import dataclass
 
+from skep.model.domains import ROUTER_HEADER
 from skep.model.engine import Service, is_job
 from skep.model.json import JsonObject, list_at, number_at, object_at
 from skep.model.nodes import address_of, serves
 from skep.planner.volumes.sites import SwarmData
 
+HTTP_PORT = 80
 HTTPS_PORT = 443
 
 
@@ -59,6 +61,16 @@ def proxies_of(swarm: SwarmData, routed: str = "") -> tuple[Proxy, ...]:
             if task.runs and node and serves(node):
                 found[node.id] = Proxy(service.name, task.id, node.id, node.name, address_of(node), is_in_mesh)
     return tuple(sorted(found.values(), key=lambda proxy: (proxy.node, proxy.node_id)))
+
+
+def has_domain(service: Service) -> bool:
+    """Whether the service has the router of an `x-skep.domain`."""
+    return any(label.endswith(ROUTER_HEADER) for label in service.labels)
+
+
+def proxy_networks(swarm: SwarmData, routed: str) -> set[str]:
+    """The IDs of all networks of the proxies that serve the service `routed`."""
+    return {network for proxy in proxy_services(swarm, routed) for network in _networks(proxy)}
 
 
 def _publish_modes(spec: JsonObject) -> set[str]:

@@ -3,12 +3,19 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from skep.model.domains import LAN_CERTIFICATE
 from skep.model.durations import time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import WorkloadSpec
-from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlReply, UrlState, UrlView, without_query
+from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlFault, UrlReply, UrlState, UrlView, without_query
 from skep.planner.explain.object_problems import listing
-from skep.planner.urls.advice import lagging_advice, serving_advice, url_advice, way_advice
+from skep.planner.urls.advice import (
+    LISTEN_EVERYWHERE,
+    lagging_advice,
+    serving_advice,
+    url_advice,
+    way_advice,
+)
 from skep.planner.urls.disruptions import OUTAGE_WORDS
 from skep.planner.urls.targets import ProxyReply, Result, Target
 from skep.planner.urls.watch import Watch, failure_of, labels_digest
@@ -76,6 +83,7 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
         through_dns = UrlState.ANSWERING if result.is_reached else UrlState.FAILING
     proxies = [_proxy_view(target, one) for one in result.inside or ()]
     has_answered = target.name in watch.record.answered
+    has_failed = result.without_certificate is UrlState.FAILING
     view = DomainView(
         target.name,
         watch.state_of(result),
@@ -85,7 +93,9 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
         has_answered=has_answered,
         is_routed=target.is_routed,
         is_served=result.is_served,
-        is_new=not (has_answered or any(proxy.status for proxy in proxies)),
+        is_new=not (has_answered or has_failed or any(proxy.status for proxy in proxies)),
+        without_certificate=result.without_certificate,
+        unreachable=watch.last.unreachable if watch.last else "",
     )
     if watch.is_down(result):
         reply, advice = failure_of(result, watch.causes(result))
@@ -94,7 +104,9 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
     if not result.is_served:
         return replace(view, advice=serving_advice(result))
     dns_advice = "" if result.is_reached else way_advice(result, is_new=True)
-    return replace(view, advice=_lagging_advice(result) or dns_advice)
+    replica_advice = f"{view.unreachable}. {LISTEN_EVERYWHERE}" if view.unreachable else ""
+    certificate_advice = LAN_CERTIFICATE if result.reply.is_untrusted else ""
+    return replace(view, advice=replica_advice or _lagging_advice(result) or dns_advice or certificate_advice)
 
 
 def _proxy_view(target: Target, one: ProxyReply) -> ProxyView:
@@ -137,13 +149,15 @@ class Watched:
 
 
 def url_problems(services: Sequence[Watched]) -> Iterator[ProblemView]:
-    """The problems of dead domains, expiring certificates and failing proxies. A shared one is reported once."""
+    """The problems of domains, replicas, certificates and proxies. A shared one is reported once."""
     certificates: set[tuple[str, float]] = set()
     proxies: dict[tuple[str, str], list[ProxyFailure]] = {}
     for service in services:
         record = service.watch.record
         if record.failure:
             yield _failing(service, record.failure)
+        if record.unreachable:
+            yield replace(_problem(service, "ReplicasUnreachable", record.unreachable), advice=LISTEN_EVERYWHERE)
         host = record.expiring or service.targets[0].name
         if record.expiring_s and (host, record.expiring_s) not in certificates:
             certificates.add((host, record.expiring_s))
@@ -160,7 +174,7 @@ def _failing(service: Watched, reply: UrlReply) -> ProblemView:
     down = [target for target in service.targets if target.name in watch.record.down] or service.targets[:1]
     cause = no_answer(target.name if target.check.mark else without_query(target.check.url) for target in down)
     results = filter(watch.is_down, watch.last.results if watch.last else ())
-    known = next((_cause(result, watch) for result in results), "")
+    known = next((_problem_cause(result, watch) for result in results), "")
     return replace(
         _problem(service, "UrlFailing", f"{cause} ({known})" if known else cause),
         error=reply.detail,
@@ -168,6 +182,15 @@ def _failing(service: Watched, reply: UrlReply) -> ProblemView:
         advice=watch.record.advice or url_advice(down[0].check, reply),
         domains=tuple(target.name for target in down),
     )
+
+
+def _problem_cause(result: Result, watch: Watch) -> str:
+    """Like `_cause`, with the unresponsive hosts. A Swarm that has lost its leader reports a dead one much later."""
+    nodes = [one.proxy.node for one in result.failing if one.reply.fault is UrlFault.CONNECTION]
+    is_reported = any(cause.is_accident for cause in watch.causes(result))
+    if is_reported or len(nodes) in (0, len(result.inside or ())):
+        return _cause(result, watch)
+    return "; ".join(filter(None, (f"no response from the proxy on {listing(nodes)}", _cause(result, watch))))
 
 
 def no_answer(names: Iterable[str]) -> str:

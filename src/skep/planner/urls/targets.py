@@ -1,11 +1,12 @@
 """Chooses the requests that test a service's domains, and says what their replies amount to."""
 
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from urllib.parse import urlsplit
 
-from skep.model.domains import router_mark
+from skep.model.domains import is_lan_name, router_mark
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlCheck, UrlFault, UrlReply
+from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
 from skep.planner.urls.proxies import HTTPS_PORT, Proxy
 
 
@@ -26,6 +27,11 @@ class Target:
         parts = urlsplit(self.check.url)
         return parts.scheme == "https" and parts.port in (None, HTTPS_PORT)
 
+    @property
+    def needs_certificate(self) -> bool:
+        """Whether only a trusted certificate counts. A domain in a LAN can have one only from a private CA."""
+        return not (self.is_routed and is_lan_name(self.name)) or bool(self.check.ca)
+
     def through(self, proxy: Proxy) -> UrlCheck:
         """The same request, sent to the proxy's node."""
         return replace(self.check, connect_to=f"[{proxy.address}]" if ":" in proxy.address else proxy.address)
@@ -35,7 +41,9 @@ def targets_of(service: str, options: ServiceOptions) -> tuple[Target, ...]:
     """The targets of the service with this full name. A `url` comes first, and replaces the check of its own host."""
     own = UrlCheck.of(options)
     routed = replace(own, expect_status=0 if options.url else own.expect_status, mark=router_mark(service))
-    domains = {name: Target(name, replace(routed, url=f"https://{name}/"), True) for name in options.domains}
+    checks = dict.fromkeys(options.domains, replace(routed, aliases=options.routed_names))
+    checks |= dict.fromkeys(options.redirects, replace(routed, expect_status=HTTPStatus.MOVED_PERMANENTLY.value))
+    domains = {name: Target(name, replace(check, url=f"https://{name}/"), True) for name, check in checks.items()}
     if not options.url:
         return tuple(domains.values())
     target = Target(urlsplit(options.url).hostname or "", own)
@@ -46,11 +54,15 @@ def targets_of(service: str, options: ServiceOptions) -> tuple[Target, ...]:
 
 @dataclass(frozen=True, slots=True)
 class ProxyReply:
-    """A target's reply through one proxy. `logged` is the proxy's last error about a certificate that it lacks."""
+    """A target's reply through one proxy. `logged` is the proxy's last error about a certificate that it lacks.
+
+    unverified: the reply to a second request that ignored the certificate, if the first has failed for that.
+    """
 
     proxy: Proxy
     reply: UrlReply
     logged: str = ""
+    unverified: UrlReply | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +102,21 @@ class Result:
         return bool(self.working) if self.target.is_routed and has_contact else self.is_reached
 
     @property
+    def has_response(self) -> bool:
+        """Whether a proxy has sent a status. For a target that is not routed, any server counts."""
+        if self.target.is_routed:
+            return any((one.unverified or one.reply).status for one in self.inside or ())
+        return bool(self.outside.status)
+
+    @property
+    def without_certificate(self) -> UrlState:
+        """The state if certificates are ignored. It is unknown if a trusted proxy responds, or none does at all."""
+        replies = [one.unverified for one in self.inside or () if one.unverified]
+        if not replies or any(one.reply.status for one in self.inside or ()):
+            return UrlState.UNKNOWN
+        return UrlState.ANSWERING if any(map(self.target.check.is_answer, replies)) else UrlState.FAILING
+
+    @property
     def witness(self) -> ProxyReply | None:
         """The proxy whose reply says most about a routed target: an answer, a status, or a logged error."""
         if not self.target.is_routed or (self.is_served and not self.working):
@@ -100,6 +127,16 @@ class Result:
     def reply(self) -> UrlReply:
         """The reply that shows whether it is served."""
         return self.witness.reply if self.witness else self.outside
+
+
+def uncertified(target: Target, one: ProxyReply, unverified: UrlReply) -> ProxyReply:
+    """A proxy's failure for its certificate, with the reply behind that. A proxy may refuse the handshake anyway."""
+    if unverified.fault is UrlFault.CERTIFICATE:
+        return one
+    if target.check.is_answer(unverified):
+        return replace(one, unverified=unverified)
+    reply = replace(one.reply, detail=f"{unverified.detail}, and {one.reply.detail}")
+    return replace(one, reply=reply, unverified=unverified)
 
 
 def _weight(one: ProxyReply) -> tuple[bool, bool, bool]:

@@ -35,6 +35,8 @@ INTERVAL_S = 30.0
 """The pause between probes."""
 RETRY_S = 5.0
 """The shorter pause while a new failure lasts."""
+NEW_FAILURE_S = 90.0
+"""A failure is new for at least this long, so that its alert has the causes that are found after it."""
 
 EXPIRY_SHARE = 0.1
 """A certificate is about to expire in this last part of its life. Proxies renew with a seventh to a third left."""
@@ -49,6 +51,7 @@ class Probe:
     labels: the digest of the service's labels. With `is_rolled_out`, the service had them before the probe.
     is_maintained: a round has its turn in the cluster, and checks the domains itself.
     is_releasing: the service, or one that it may need, has just been changed.
+    unreachable: names the replicas that listen only where no proxy reaches them. Empty if none is known.
     """
 
     results: tuple[Result, ...]
@@ -59,6 +62,7 @@ class Probe:
     disruptions: Disruptions
     is_maintained: bool = False
     is_releasing: bool = False
+    unreachable: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,7 @@ class Watch:
     is_starting: the present failure has met a release, a stop or a round, after which a service needs time to start.
     disrupted_s: when each present disruption was first seen.
     lagging_s: since when each domain has failed through one proxy, by the domain and the ID of the node.
+    unreachable_s: since when some replicas have been unreachable while others served.
     """
 
     record: UrlRecord = field(default_factory=UrlRecord)
@@ -81,6 +86,7 @@ class Watch:
     is_starting: bool = False
     disrupted_s: Mapping[str, float] = field(default_factory=dict)
     lagging_s: Mapping[tuple[str, str], float] = field(default_factory=dict)
+    unreachable_s: float = math.inf
 
     @property
     def failing_s(self) -> float:
@@ -92,7 +98,9 @@ class Watch:
         """The pause before the next probe. It is short during a new failure, and while the proxies are unknown."""
         results = self.last.results if self.last else ()
         lacks_proxies = any(result.target.is_routed and result.inside is None for result in results)
-        return RETRY_S if lacks_proxies or self.down_s.keys() - self.record.down else INTERVAL_S
+        now_s = self.last.at_s if self.last else 0.0
+        are_new = (name not in self.record.down or now_s - at_s < NEW_FAILURE_S for name, at_s in self.down_s.items())
+        return RETRY_S if lacks_proxies or any(are_new) else INTERVAL_S
 
     @property
     def is_planned(self) -> bool:
@@ -109,7 +117,7 @@ class Watch:
         """The disruptions that may explain why this result of the last probe is down."""
         present = self.last.disruptions.items() if self.last else ()
         suspects = (disruption for id, disruption in present if id not in self.record.harmless)
-        return [disruption for disruption in suspects if disruption.is_of_hosts or not result.is_served]
+        return [disruption for disruption in suspects if _may_explain(disruption, result)]
 
     def state_of(self, result: Result) -> UrlState:
         """The state of one target for visitors."""
@@ -117,6 +125,12 @@ class Watch:
             return UrlState.ANSWERING if result.is_served else UrlState.UNKNOWN
         states = {disruption.state for disruption in self.causes(result)}
         return next((state for state in (UrlState.HALTED, UrlState.STOPPED) if state in states), UrlState.FAILING)
+
+
+def _may_explain(disruption: Disruption, result: Result) -> bool:
+    if disruption.is_of_hosts:
+        return True
+    return not result.is_served and not (disruption.is_of_proxy and result.has_response)
 
 
 def labels_digest(spec: WorkloadSpec) -> str:
@@ -161,6 +175,7 @@ def after(watch: Watch, probe: Probe) -> Watch:
     unserved = [watch.state_of(result) for result in probe.results if not result.is_served]
     watch = replace(watch, state=unserved[0] if unserved else UrlState.ANSWERING)
     watch = _with_proxy_failures(_confirmed(watch, probe), probe)
+    watch = _with_unreachable(watch, probe)
     if down := [result for result in probe.results if watch.is_down(result)]:
         return _failed(watch, probe, down)
     return watch if unserved else _answered(watch, probe)
@@ -184,7 +199,7 @@ def _with_expiry(record: UrlRecord, probe: Probe) -> UrlRecord:
         replies = [one.reply for one in result.inside or ()] if result.target.is_routed else []
         if result.is_reached or not result.target.is_routed:
             replies.append(result.outside)
-        seen += ((reply, result.target.name) for reply in replies if reply.status)
+        seen += ((reply, result.target.name) for reply in replies if reply.status and not reply.is_untrusted)
     ends = ((end_s, name) for reply, name in seen if (end_s := _expiring_s(reply, probe.wall_s)))
     end_s, name = min(ends, default=(0.0, ""))
     is_removed = record.expiring and record.expiring not in _names(probe.results)
@@ -229,6 +244,16 @@ def _with_proxy_failures(watch: Watch, probe: Probe) -> Watch:
             elif key in known:
                 failures.append(known[key])
     return replace(watch, record=replace(watch.record, proxy_failures=tuple(failures)), lagging_s=lagging_s)
+
+
+def _with_unreachable(watch: Watch, probe: Probe) -> Watch:
+    """The watch with the replicas that have been unreachable for ANSWER_S. A dead domain is a problem of its own."""
+    if not probe.unreachable or (watch.state is not UrlState.ANSWERING and not watch.record.unreachable):
+        return replace(watch, record=replace(watch.record, unreachable=""), unreachable_s=math.inf)
+    watch = replace(watch, unreachable_s=min(watch.unreachable_s, probe.at_s))
+    if watch.record.unreachable or probe.at_s - watch.unreachable_s >= ANSWER_S:
+        return replace(watch, record=replace(watch.record, unreachable=probe.unreachable))
+    return watch
 
 
 def _answered(watch: Watch, probe: Probe) -> Watch:

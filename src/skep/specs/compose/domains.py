@@ -1,8 +1,8 @@
-"""Reads `domain`, `port` and `middlewares` in the `x-skep` of a service, and turns them into Docker's own keys."""
+"""Reads `domain` and its settings in the `x-skep` of a service, and turns them into Docker's own keys."""
 
 from dataclasses import replace
 
-from skep.model.domains import PROXY_NETWORK
+from skep.model.domains import MERGE_ADVICE, PROXY_NETWORK
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.routers import (
     DEFAULT_LABELS,
@@ -31,11 +31,15 @@ _LONE_NETWORKS = ("host", "none", "bridge")
 _NAMES = list_of(lambda node, place, context: domain_name(text(node, place, context)), or_single=True)
 
 
-def _domains(node: Node, place: Place, context: Context) -> tuple[str, ...]:
+def _names(node: Node, place: Place, context: Context) -> tuple[str, ...]:
     """The names, each once. They are no list, so that a later file replaces them instead of adding to them."""
+    return tuple(dict.fromkeys(_NAMES(node, place, context)))
+
+
+def _domains(node: Node, place: Place, context: Context) -> tuple[str, ...]:
     if node.value == []:
         raise ValueError("must have at least one name")
-    return tuple(dict.fromkeys(_NAMES(node, place, context)))
+    return _names(node, place, context)
 
 
 def _middleware(node: Node, place: Place, context: Context) -> str:
@@ -47,6 +51,7 @@ def _middleware(node: Node, place: Place, context: Context) -> str:
 
 KEYS = {
     "domain": _domains,
+    "redirect": _names,
     "port": scalar(lambda written: scalars.integer(written, 1, PORT_MAX)),
     "middlewares": list_of(_middleware, or_single=True),
 }
@@ -65,15 +70,18 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
     if options.schedule:
         report.error(place, "needs a service that runs all the time, but this one has a schedule")
     elif service.section("deploy").get("mode", "").endswith("-job"):
-        report.error(place, "needs a service that runs all the time, but this one is a job")
+        report.error(place, f"needs a service that runs all the time, but this one is a job. {MERGE_ADVICE}")
     if service.get("network_mode"):
         report.error(place, f"needs the network {PROXY_NETWORK}, so it can't be used together with network_mode")
     elif lone := [target for target in _targets(body) if target in _LONE_NETWORKS]:
         report.error(place, f"needs the network {PROXY_NETWORK}, so it can't be used with the network {lone[0]}")
+    if not set(own.get("redirect", ())).isdisjoint(own.get("domain", ())):
+        report.error(own.at("redirect"), "repeats a name of `domain`; keep each name in only one of the two")
     _check_labels(service, report)
     return replace(
         options,
         domains=own.get("domain", ()),
+        redirects=own.get("redirect", ()),
         port=own.get("port", 0),
         middlewares=tuple(dict.fromkeys(own.get("middlewares", ()))),
     )

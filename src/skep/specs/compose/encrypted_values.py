@@ -55,7 +55,7 @@ class EncryptedValues:
     def marked(self, service: StackService) -> StackService:
         """The service with the `hidden` option. The server hides variables anyway, but cannot tell these texts."""
         shown = "\n".join(
-            [*self.public, *service.options.domains, str(object_at(service.body, "Labels").get(IMAGE_LABEL))]
+            [*self.public, *service.options.routed_names, str(object_at(service.body, "Labels").get(IMAGE_LABEL))]
         )
         values = {value for _, value in self.values if value not in shown}
         hidden = {part for words in _free_texts(service) for value in values for part in _parts_in(words, value)}

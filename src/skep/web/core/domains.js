@@ -44,6 +44,8 @@ function ownDomains({ service, url, state, detail, advice, domains }) {
     isRouted: false,
     isServed: state === "answering",
     isNew: false,
+    withoutCertificate: "unknown",
+    unreachable: "",
   };
   return (domains?.length ? domains : [ofUrl]).map((domain) => {
     const isOnlyUrl = !domain.proxies.length && host.toLowerCase().startsWith(domain.name.toLowerCase());

@@ -261,6 +261,8 @@ export interface DomainView {
   isRouted: boolean;
   isServed: boolean;
   isNew: boolean;
+  withoutCertificate: UrlState;
+  unreachable: string;
 }
 
 export interface DrainBody {

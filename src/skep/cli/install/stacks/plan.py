@@ -15,6 +15,7 @@ from skep.model.stack import StackContents
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, needs_of, waves
+from skep.planner.stacks.domains import lan_notes
 from skep.planner.stacks.objects import declared, external
 from skep.planner.stacks.ports import port_remarks
 from skep.planner.volumes.paths import path_notes
@@ -150,6 +151,7 @@ def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec]) -> list[Rema
     return [
         *as_warnings(map(str, stack.stack.warnings)),
         *warnings_among(stack.spec, specs),
+        *lan_notes(stack.spec.contents.services),
         *port_remarks(stack.spec),
     ]
 
