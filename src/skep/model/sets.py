@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Literal
 
 from skep.model.databases import Contents
+from skep.model.remarks import Remarked
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferState
 
 
@@ -202,7 +203,7 @@ class StackTransfer:
 
 
 @dataclass(frozen=True, slots=True)
-class StackTransferPlanView:
+class StackTransferPlanView(Remarked):
     """The plan of a backup, restore or drill: what its request would do.
 
     `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
@@ -220,7 +221,6 @@ class StackTransferPlanView:
     stops: tuple[str, ...] = ()
     stop_s: float = 0.0
     losses: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

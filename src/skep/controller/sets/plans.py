@@ -20,6 +20,7 @@ from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
+from skep.model.remarks import as_notes
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
@@ -173,7 +174,7 @@ class StackTransferPlanner:
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
-        return stored, replace(plan, notes=(*notes, *plan.notes))
+        return stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks))
 
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
@@ -207,7 +208,9 @@ class StackTransferPlanner:
         dump_bytes = plans.dump_bytes(stored, self.records.document(stack.name).last_good)
         shortages, notes = plans.check_space(stored, dump_bytes, free_by_node)
         losses = [f"the dump may fill its database's disk: {shortage}" for shortage in shortages]
-        return stored, plans.plan_view(stored, volumes_plan.view, [*plans.backup_notes(observed), *notes], losses)
+        return stored, plans.plan_view(
+            stored, volumes_plan.view, [*plans.backup_notes(observed), *as_notes(notes)], losses
+        )
 
     async def _plan_volumes(
         self, request: StackTransferRequest, volumes: StackVolumesRequest
@@ -322,7 +325,7 @@ class StackTransferPlanner:
             raise RefusedError(paused)
         sources = other_stacks.source_notes(backup) if request.source_stack else ()
         notes = [*warnings, *sources, *plans.restore_notes(stored, stack), *space_notes]
-        return stored, plans.plan_view(stored, volumes_plan.view, notes)
+        return stored, plans.plan_view(stored, volumes_plan.view, as_notes(notes))
 
     async def _check_versions(
         self, stored: StoredStackTransfer, observed: StackObservation, backup: BackupSet, items: Sequence[TransferItem]
@@ -376,7 +379,7 @@ class StackTransferPlanner:
                 shortages = [shortage for _, lacks in tried for shortage in lacks]
             space_notes = waived(shortages, placed.transfer, ignore_space=request.ignore_space)
         notes = [*plans.drill_notes(placed, stack), *plans.image_notes(observed, backup), *space_notes]
-        return placed, plans.plan_view(placed, None, notes)
+        return placed, plans.plan_view(placed, None, as_notes(notes))
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

@@ -35,10 +35,6 @@ def failed_image_risks(spec: StackSpec, before: SpecDocument | None, outdated: C
     """
     for service, generation in _failures(spec, before).items():
         image = _images(spec)[service]
-        cause = (
-            f"{service} may fail again, because this deploy brings back {readable(image)}, whose last release failed "
-            f"in generation {generation}"
-        )
         if service in outdated:
             yield Risk(
                 RiskKind.OUTDATED_FAILED_BUILD,
@@ -47,7 +43,11 @@ def failed_image_risks(spec: StackSpec, before: SpecDocument | None, outdated: C
             )
         else:
             advice = "run `skep install --build` with a corrected source" if is_build(image) else "name another one"
-            yield Risk(RiskKind.FAILED_IMAGE, f"{cause}. If the image was the cause, {advice}")
+            yield Risk(
+                RiskKind.FAILED_IMAGE,
+                f"{service} may fail again, because this deploy brings back {readable(image)}, whose last release "
+                f"failed in generation {generation}. If the image was the cause, {advice}",
+            )
 
 
 def _failures(spec: StackSpec, before: SpecDocument | None) -> dict[str, int]:

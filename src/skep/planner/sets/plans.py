@@ -17,6 +17,7 @@ from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
 from skep.model.images import same_image
+from skep.model.remarks import Remark, as_notes
 from skep.model.restic import JobFailure, Listing, Space
 from skep.model.sets import (
     Proof,
@@ -188,22 +189,22 @@ def _outsiders(stack: CoveredStack) -> Iterator[str]:
     return (f"{outsider.title} stays outside: {outsider.reason.text}" for outsider in stack.outside)
 
 
-def backup_notes(observed: StackObservation) -> Iterator[str]:
+def backup_notes(observed: StackObservation) -> Iterator[Remark]:
     """What the set will lack, and what the backup waits for."""
     stack = observed.stack
-    yield from _outsiders(stack)
-    yield from map(str, file_notes(stack.members, [*stack.services.values()]))
+    yield from as_notes(_outsiders(stack))
+    yield from file_notes(stack.members, [*stack.services.values()])
     for member in (member for member in stack.members if member.dumped_by):
         name = stack.services[member.dumped_by].name
         if member.dumped_by in observed.stopped:
-            yield f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump"
+            yield Remark(f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump")
             continue
         unsaved = "whose other files, such as settings, are not saved"
-        yield f"the backup holds the dump of {name} in place of volume {member.volume}, {unsaved}"
+        yield Remark(f"the backup holds the dump of {name} in place of volume {member.volume}, {unsaved}")
         if not observed.is_up(member.dumped_by):
-            yield f"it first waits until {name} runs and is healthy"
+            yield Remark(f"it first waits until {name} runs and is healthy")
     if observed.is_deploying:
-        yield "it first waits until the deploy has ended"
+        yield Remark("it first waits until the deploy has ended")
 
 
 def dump_bytes(stored: StoredStackTransfer, last_good: StackTransfer | None) -> dict[str, int]:
@@ -442,7 +443,10 @@ def free_bytes(measure: Space | JobFailure) -> int | JobFailure:
 
 
 def plan_view(
-    stored: StoredStackTransfer, volumes_plan: TransferPlanView | None, notes: Sequence[str], losses: Sequence[str] = ()
+    stored: StoredStackTransfer,
+    volumes_plan: TransferPlanView | None,
+    remarks: Sequence[Remark],
+    losses: Sequence[str] = (),
 ) -> StackTransferPlanView:
     """The plan that users see, with that of the volume transfer merged in."""
     transfer = stored.transfer
@@ -464,7 +468,7 @@ def plan_view(
         stops=volumes_plan.stops if volumes_plan else (),
         stop_s=volumes_plan.stop_s if volumes_plan else 0.0,
         losses=(*(volumes_plan.losses if volumes_plan else ()), *losses),
-        notes=(*notes, *(volumes_plan.notes if volumes_plan else ())),
+        remarks=(*remarks, *as_notes(volumes_plan.notes if volumes_plan else ())),
     )
 
 

@@ -40,8 +40,11 @@ export function objectPlan(views) {
   for (const view of views) {
     if (view.stack) addStack(plan, view, view.stack);
     else addObject(plan, view);
-    const notes = [...(view.stack?.notes ?? []), ...view.notes];
-    plan.notes.push(...notes.map((note) => (views.length > 1 ? `For ${view.key}: ${note}` : note)));
+    for (const { text, severity } of [...(view.stack?.remarks ?? []), ...view.remarks]) {
+      const line = views.length > 1 ? `For ${view.key}: ${text}` : text;
+      if (severity === "note") plan.notes.push(line);
+      else plan.cautions.push(`Warning: ${line}`);
+    }
   }
   return plan;
 }

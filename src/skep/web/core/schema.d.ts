@@ -1380,6 +1380,8 @@ export interface StackTransfer {
 export type StackTransferKind = "backup" | "restore" | "drill";
 
 export interface StackTransferPlanView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   kind: StackTransferKind;
   stack: string;
   cluster: string;
@@ -1391,7 +1393,6 @@ export interface StackTransferPlanView {
   stops: Array<string>;
   stopSeconds: number;
   losses: Array<string>;
-  notes: Array<string>;
 }
 
 export interface Status {
