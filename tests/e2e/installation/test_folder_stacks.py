@@ -1,12 +1,14 @@
-"""A folder's stacks on a real Swarm of one node: their order, their secrets, and a rollback by hand."""
+"""A folder's stacks on a real Swarm of one node: their order, their secrets, a rollback by hand, and blocks."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from skep.cli.client import Client
+from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
@@ -14,7 +16,7 @@ from skep.installation.secrets import KEY_FILE_VARIABLE
 from skep.installation.stack_files import read_stacks
 from tests.cli.shell import Shell
 from tests.e2e.proxied import ProxiedSkep
-from tests.e2e.stacks.test_stacks import WAIT, service
+from tests.e2e.stacks.test_stacks import IMAGE, WAIT, service
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.host import host_engine
 from tests.installation.folders import make_folder
@@ -77,3 +79,38 @@ def test_secrets_arrive_and_rotate_and_a_rollback_stays(
     assert result.code == 0, result.err
     assert (install(), values()) == ("", ["hunter-env", "hunter-two"])
     assert "hunter" not in result.out + result.err + server.log.read_text() + server.run("events")
+
+
+def test_a_block_keeps_the_data_until_its_command_is_run(
+    server: ProxiedSkep, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    secrets = make_folder(tmp_path)
+    monkeypatch.chdir(secrets.folder.path)
+    (secrets.folder.stacks_path / "shop").mkdir()
+    data = "/var/lib/postgresql/data"
+    for major in (16, 17):
+        server.engine.docker("tag", IMAGE, f"localhost:1/postgres:{major}")
+
+    def install(major: int, key: str) -> None:
+        db = SERVER | {"image": f"localhost:1/postgres:{major}", "volumes": [f"{key}:{data}"]}
+        file = {"services": {"db": db}, "volumes": {key: {}}}
+        (secrets.folder.stacks_path / "shop/compose.yaml").write_text(json.dumps(file))
+        deliver_stacks(Client(server.socket), read_stacks(secrets.folder, secrets), StackOptions(timeout_s=WITHIN_S))
+
+    def shell(script: str) -> list[str]:
+        return server.run("exec", "shop_db", "--", "sh", "-c", script).split()
+
+    install(16, "data")
+    shell(f"echo 1 > {data}/row")
+    for key, risk, files in (("data", "cannot read the files of 16", ["row"]), ("new", "shop_new would start", [])):
+        [container] = shell("echo $HOSTNAME")
+        with pytest.raises(CommandError, match=f"the deploy is blocked.*{risk}") as blocked:
+            install(17, key)
+        assert shell(f"echo $HOSTNAME; ls {data}") == [container, "row"]
+        [command] = re.findall(r"`skep (stack deploy .*?)`", str(blocked.value))
+        accepted = Shell(server.socket).skep(*command.split())
+        assert accepted.code == 0, accepted.err
+        assert re.search(f"Warning: .*{risk}", accepted.out)
+        [container] = shell("echo $HOSTNAME")
+        install(17, key)
+        assert shell(f"echo $HOSTNAME; ls {data}") == [container, *files]
