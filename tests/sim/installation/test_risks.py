@@ -15,7 +15,7 @@ from skep.model.risks import Road
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
-from tests.sim.source.followed import BOB
+from tests.sim.source.followed import BAD, BOB
 from tests.sim.stack_files import SHOP
 
 ROADS = (Road.INSTALL, Road.PUSH, Road.BY_HAND)
@@ -38,6 +38,14 @@ def with_reader(stacks: Stacks) -> Stacks:
     return {"shop": {**file, "services": {**file["services"], "copy": {"image": "web:1", "volumes": ["data:/in:ro"]}}}}
 
 
+def with_domain(image: str) -> Stacks:
+    """A service with a domain and a volume, and its proxy."""
+    traefik = {"image": "web:1", "ports": [{"target": 443, "published": 443, "mode": "host"}]}
+    proxy = {"services": {"traefik": traefik}, "networks": {"default": {"name": "proxy"}}}
+    keys: dict[str, Any] = {"x-skep": {"domain": "shop.test", "port": 80}}
+    return {"proxy": proxy, **stack("data:/data", image, **keys)}
+
+
 @dataclass(frozen=True)
 class Edit:
     """`outcomes` has a word for each of the ROADS. `risk` is a part of the block or the warning."""
@@ -56,6 +64,8 @@ UNREADABLE = "PostgreSQL 17 cannot read the files of 16"
 PASSES = "passes passes passes"
 
 MATRIX = {
+    "failure with data": Edit(with_domain("web:1"), with_domain(BAD), "stays stays stays"),
+    "failure without data": Edit(stack(), stack("", BAD), "undone undone stays"),
     "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
     "major version": Edit(ON_16, ON_17, risk=UNREADABLE),
     "backed-up key": Edit(stack("data:/data", top=BACKED_UP), stack("files:/data", top=BACKED_UP)),
@@ -92,12 +102,18 @@ def warnings(told: str, risk: str) -> list[str]:
 def test_the_matrix(roads: Roads, name: str, road: Road) -> None:
     edit = EDITS[name]
     outcome = edit.outcomes.split()[ROADS.index(road)]
+    roads.site.sim.url_probes.sites["https://shop.test/"] = lambda: 200
     roads.start(road, {**edit.before, **stack(name="wiki")})
     after = {**edit.after, **stack("", "web:2", name="wiki")}
     result = roads.send(road, after)
     assert result.has_succeeded == (outcome in ("warns", "passes")), result.told
     if result.has_succeeded:
         assert len(warnings(result.told, edit.risk)) == (outcome == "warns"), result.told
+        return
+    if outcome in ("stays", "undone"):
+        roads.laptop.run(roads.site.sleep(60))
+        assert roads.site.images()["web"] == (BAD if outcome == "stays" else "web:1"), result.told
+        assert roads.laptop.get("/v1/stacks/shop")["generation"] == (2 if outcome == "stays" else 3)
         return
 
     assert edit.risk in result.told
