@@ -1,7 +1,6 @@
 """Tells the server by which road a stack comes, and what the installation's folder holds beside it."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +14,13 @@ SENDER = "sender"
 
 def sender_body(sender: Sender) -> dict[str, object]:
     """The value of that field."""
-    folder = asdict(sender.folder) if sender.folder else None
+    folder = _folder_body(sender.folder) if sender.folder else None
     return {"road": sender.road.value, "folder": folder, "outdatedBuilds": sender.outdated_builds}
+
+
+def _folder_body(folder: FolderVolumes) -> dict[str, object]:
+    uses = [{"volume": use.volume, "stack": use.stack, "mount": use.mount, "path": use.path} for use in folder.uses]
+    return {"stacks": folder.stacks, "uses": uses, "mounted": folder.mounted, "unread": folder.unread}
 
 
 def post_by_hand(post: Callable[[Mapping[str, Any]], Any], body: Mapping[str, Any], root: Path | None) -> Any:
