@@ -219,6 +219,8 @@ def test_a_first_deploy_that_never_gets_healthy_ends_before_the_install(shop: Sh
 def test_a_rollback_runs_no_old_migration(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
     shop.add_migration()
     shop.add_uploads()
+    shop.services["db"] = {"image": "shop:1"}
+    shop.services["migrate"]["depends_on"] = ["db"]
     shop.release_with_backups()
     shop.release("2")
     capsys.readouterr()
@@ -228,6 +230,8 @@ def test_a_rollback_runs_no_old_migration(shop: Shop, capsys: pytest.CaptureFixt
     assert shop.migrations() == 2
     assert "do not run again: migrate" in output
     assert output.count("the data has not gone back") == 1
+    web = shop.laptop.get("/v1/stacks/shop/spec")["Services"]["web"]
+    assert [*web["DependsOn"]] == ["db"], "a restore of the database must stop it"
     again = shop.laptop.post("/v1/stacks/shop/rollback/plan", {})["stack"]["notes"]
     assert "warning: this brings back generation 2, which an earlier rollback has left" in again
 

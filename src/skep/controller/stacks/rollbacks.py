@@ -18,7 +18,7 @@ from skep.model.folder import BUILDS_FILE
 from skep.model.json import object_at
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
+from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
 from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
@@ -75,9 +75,10 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
                 images[one.service] = one.image
     # A service with `rollback: keep` stays as it runs now.
     for name in (name for name, workload in running.items() if is_kept(workload)):
+        needs = services[name].depends_on if name in services else ()
         services[name] = _service_of(running[name].spec)
         images.pop(name, None)
-        services = {other: _independent_of(name, one) for other, one in services.items()}
+        services = {other: _independent_of(name, needs, one) for other, one in services.items()}
     contents = replace(spec.contents, services=tuple(services[name] for name in sorted(services)))
     contents = _with_objects(contents, contents_of(document.history))
     spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
@@ -159,9 +160,15 @@ def _service_of(workload: bytes) -> StackService:
     return StackService(origin.service, body, (), origin.engine_only, origin.options)
 
 
-def _independent_of(kept: str, service: StackService) -> StackService:
-    """Drop the service's dependency on `kept`. A kept service is not deployed, so nothing waits for it."""
-    return replace(service, depends_on=tuple(one for one in service.depends_on if one.service != kept))
+def _independent_of(kept: str, needs: Sequence[Dependency], service: StackService) -> StackService:
+    """Replace the service's dependency on `kept`, which is not deployed, by that service's own `needs`.
+
+    An application may depend on its database only through a migration, and a restore must still stop it.
+    """
+    if all(dependency.service != kept for dependency in service.depends_on):
+        return service
+    by_name = {dependency.service: dependency for dependency in (*needs, *service.depends_on)}
+    return replace(service, depends_on=tuple(by_name[name] for name in sorted(by_name) if name != kept))
 
 
 def _with_objects(contents: StackContents, history: Sequence[StackContents]) -> StackContents:
