@@ -28,7 +28,7 @@ from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
 from tests.fakes import docker_hub
 from tests.fakes.restic import REPOSITORY
-from tests.installation.folders import make_folder
+from tests.installation.folders import make_folder, make_old
 from tests.sim.loop import InlineThreads
 from tests.sim.recovery.test_restored_backups import Copy, either_copy
 from tests.sim.stack_files import request
@@ -178,6 +178,7 @@ def test_the_folders_own_files_are_no_change_by_hand(laptop: Laptop) -> None:
 
 
 def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Laptop) -> None:
+    make_old(laptop.folder)  # which leaves the rollback to the user
     laptop.release(1)
     laptop.project.sim.world.mark_bad("web:2")
     for _ in range(2):

@@ -18,7 +18,7 @@ from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
 from skep.model.text_cache import cache_while_kept
 from skep.planner.stacks.routes import hosts_of
-from skep.store.documents import SpecDocument
+from skep.store.documents import SpecDocument, readable
 
 
 @cache_while_kept
@@ -83,10 +83,17 @@ def _view(document: SpecDocument) -> DeliveryView | None:
     # A wait ends before a stopped service has started, and before a service that runs once has exited.
     deploy = current_deploy(document)
     has_failed = is_current and (bool(deploy.failed_later) or (deploy.failed and not deploy.succeeded))
+    is_undone = not is_current and _is_undone(document, delivery)
     return DeliveryView(
         document.key.name,
         delivery.mark,
-        delivery.confirmed and not has_failed,
+        delivery.confirmed and not (has_failed or is_undone),
         replaced,
         rolled_back=bool(replaced and deploy.restores),
     )
+
+
+def _is_undone(document: SpecDocument, delivery: Delivery) -> bool:
+    """Whether the newest generation is skep's own rollback of the delivered contents."""
+    undone = readable(document.history[1:2]) if document.history[0].automatic else ()
+    return any(contents_hash(revision.spec) == delivery.contents for revision in undone)
