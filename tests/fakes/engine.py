@@ -29,6 +29,7 @@ from tests.fakes.host import Host
 from tests.fakes.process import EchoProcess
 from tests.fakes.script import ScriptError, swarm_line
 from tests.fakes.swarm import NO_MANAGER, SimSwarm
+from tests.fakes.tasks import SimService
 
 T = TypeVar("T")
 
@@ -174,7 +175,7 @@ class FakeEngine(LocalCalls):
 
     async def services(self, filters: Filters | None = None) -> Sequence[Service]:
         swarm = await self._read_swarm()
-        return [service for service in swarm.services.listed() if _matches(filters, _service_facts(service))]
+        return swarm.services.listed(lambda service: _matches(filters, _service_facts(service)))
 
     async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
         return await self._manage("create service", lambda swarm: swarm.services.create(spec, login))
@@ -279,7 +280,7 @@ def _node_facts(node: Node) -> set[tuple[str, str]]:
     return facts | _labelled("label", node.engine_labels) | _labelled("node.label", node.labels)
 
 
-def _service_facts(service: Service) -> set[tuple[str, str]]:
+def _service_facts(service: SimService) -> set[tuple[str, str]]:
     return {("id", service.id), ("name", service.name)} | _labelled("label", service.labels)
 
 

@@ -3,6 +3,7 @@
 import json
 import re
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -61,8 +62,8 @@ class Orchestrator:
 
     # --- what clients see and ask -----------------------------------------------------------------------------------
 
-    def listed(self) -> list[Service]:
-        return [shown_service(service) for service in self._services.values()]
+    def listed(self, is_wanted: Callable[[SimService], bool] = lambda _: True) -> list[Service]:
+        return [shown_service(service) for service in self._services.values() if is_wanted(service)]
 
     def _with_tasks(self) -> tuple[SimService, ...]:
         """The services that may have tasks. A deleted one has them until they have stopped."""

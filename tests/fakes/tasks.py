@@ -120,6 +120,10 @@ class SimService:
         return bool(self._restarts.get("Condition") == "none")
 
     @property
+    def labels(self) -> dict[str, str]:
+        return dict(self.spec.get("Labels") or {})
+
+    @property
     def restarts_only_failures(self) -> bool:
         return bool(self._restarts.get("Condition") == "on-failure")
 
@@ -150,7 +154,7 @@ def shown_service(service: SimService) -> Service:
         id=service.id,
         version=service.version,
         name=service.name,
-        labels=dict(service.spec.get("Labels") or {}),
+        labels=service.labels,
         spec=deepcopy(service.spec),
         update_state=service.update_state,
         update_message=service.update_message,
