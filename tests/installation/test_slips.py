@@ -79,6 +79,14 @@ def test_a_plain_password_gets_advice_that_ends_the_warning(secrets: Secrets, fi
     assert container(read(secrets).stack).get("Env") == before
 
 
+@pytest.mark.parametrize("content", [b"A=1\rDB_PASSWORD = hunter2", "DB_PASSWORD='hunter2'".encode("utf-16")])
+def test_a_mounted_password_is_found_as_editors_save_it(secrets: Secrets, content: bytes) -> None:
+    Path("stacks/shop/app.env").write_bytes(content)
+    write(FILE, web("volumes: ['./app.env:/app/.env:ro']"))
+    [warning] = warnings(secrets)
+    assert "can read DB_PASSWORD;" in warning
+
+
 def test_the_variables_of_an_included_project_get_the_warning(secrets: Secrets) -> None:
     write(FILE, "include: [db/compose.yaml]")
     write("stacks/shop/db/compose.yaml", web())
@@ -98,6 +106,7 @@ def test_the_variables_of_an_included_project_get_the_warning(secrets: Secrets) 
         ("GnuPG", bytes.fromhex("8c0d040903028336852404339b5460d2")),
         ("GnuPG", bytes.fromhex("845e030f0888e705bc1b3c120107408a")),
         ("GnuPG", bytes.fromhex("85010c03dcc5c6cba84155a7010800c8")),
+        ("GnuPG", "-----BEGIN PGP MESSAGE-----".encode("utf-16")),
         ("OpenSSL", b"U2FsdGVkX1/nVpy3y3I+kQMPvTBnxvxY3FfmtGzv25o=\n"),
         ("OpenSSL", b"Salted__\xe7\x56"),
         ("Strongbox", b"# STRONGBOX ENCRYPTED RESOURCE ;\nYWdl"),

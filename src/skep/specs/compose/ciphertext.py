@@ -5,9 +5,10 @@
 
 import re
 
+from skep.model.user_text import decode
+
 AGE = "age"
 
-_TEXT_START = rb"(?:\xef\xbb\xbf)?\s*+"
 _PGP_PACKETS = (
     rb"(?:\x85[\x01-\x04]|\xc1[\xc0-\xc3]).\x03.{8}[\x01\x10]",  # for an RSA or Elgamal key
     rb"[\x84\xc1].\x03.{8}\x12[\x01-\x04]",  # for an elliptic curve
@@ -16,12 +17,12 @@ _PGP_PACKETS = (
 """The first packet of a binary OpenPGP message. About one random key in 50 million begins like one of them."""
 
 _FILES = {
-    AGE: _TEXT_START + rb"(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)",
+    AGE: rb"(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)",
     "git-crypt": rb"\x00GITCRYPT\x00",
-    "Ansible Vault": _TEXT_START + rb"\$ANSIBLE_VAULT;\d",
-    "GnuPG": b"|".join((_TEXT_START + rb"-----BEGIN PGP MESSAGE-----", *_PGP_PACKETS)),
-    "OpenSSL or transcrypt": _TEXT_START + rb"(?:Salted__|U2FsdGVkX1)",
-    "Strongbox": _TEXT_START + rb"# STRONGBOX ENCRYPTED RESOURCE",
+    "Ansible Vault": rb"\$ANSIBLE_VAULT;\d",
+    "GnuPG": b"|".join((rb"-----BEGIN PGP MESSAGE-----", *_PGP_PACKETS)),
+    "OpenSSL or transcrypt": rb"(?:Salted__|U2FsdGVkX1)",
+    "Strongbox": rb"# STRONGBOX ENCRYPTED RESOURCE",
 }
 _VALUES = {
     "dotenvx": r"\bencrypted:B[A-Za-z0-9+/]{40}",
@@ -35,8 +36,9 @@ DOTENVX_KEY = "DOTENV_PRIVATE_KEY"
 
 
 def tool_of_file(content: bytes) -> str:
-    """The tool that has encrypted a whole file, or ""."""
-    return next((tool for tool, start in _FILES.items() if re.match(start, content, re.DOTALL)), "")
+    """The tool that has encrypted a whole file, or "". An editor may have saved its text in another encoding."""
+    forms = (content, decode(content, "replace").lstrip().encode())
+    return next((tool for tool, start in _FILES.items() for form in forms if re.match(start, form, re.DOTALL)), "")
 
 
 def tool_of_value(text: str) -> str:

@@ -137,7 +137,7 @@ class Files:
         if tool and (is_text or self._host.is_folder or self._host.in_installation()):
             self._report.error(place, f"{failed}: {_BY_AGE if tool == ciphertext.AGE else _BY_OTHER_TOOL.format(tool)}")
             return None
-        if not is_text and (tool := tool or ciphertext.tool_of_value(content.decode(errors="replace"))):
+        if not is_text and (tool := tool or ciphertext.tool_of_value(decode(content, "replace"))):
             self._report.warn(place, _PASSED_ON.format(tool))
         return content
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from skep.model.json import Json, JsonObject
 from skep.model.stack import StackData
+from skep.model.user_text import decode
 from skep.specs.compose import plain_passwords, sops
 from skep.specs.compose.bodies import Namespace, is_external, omit_none, renamed
 from skep.specs.compose.host import Files
@@ -129,7 +130,7 @@ def _file_content(kind: str, definition: Section, files: Files, report: Report) 
     if encrypted or not content:
         return content
     file = files.name(definition["file"])
-    text = content.decode(errors="replace")
+    text = decode(content, "replace")
     if kind_of_file := sops.encrypted_type(text):
         advice = sops.file_advice(place.quote(file), kind_of_file, "file")
         report.error(place, f"is encrypted by SOPS; {advice}. To pass ciphertext on, add `x-skep: {{encrypted: true}}`")

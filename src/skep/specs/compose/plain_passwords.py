@@ -16,7 +16,7 @@ from skep.specs.compose.report import Place, Report
 
 _EXPOSED = "everybody with this folder or its git history can read"
 _ENV_NAME = re.compile(r"(?:^|[./])env(?:\.[^/]*)?$")
-_ASSIGNMENT = re.compile(r"^(?:export )?(\w++)=(.*)", re.MULTILINE)
+_ASSIGNMENT = re.compile(r"\s*+(?:export )?(\w++)\s*+=(.*)")
 
 
 def warn_of_variables(entries: Iterable[Entry], file: str, report: Report) -> None:
@@ -38,7 +38,8 @@ def warn_of_env_file(entries: Iterable[Entry], file: str, place: Place, report: 
 def warn_of_config(text: str, file: str, place: Place, report: Report) -> None:
     """Warn of the passwords in a config that is named like a file of variables."""
     if _ENV_NAME.search(file) and not env_secret_file(file):
-        entries = [(name, value.strip("\r\"' "), place) for name, value in _ASSIGNMENT.findall(text)]
+        lines = map(_ASSIGNMENT.match, text.splitlines())
+        entries = [(line[1], line[2].strip("\"' "), place) for line in lines if line]
         _warn(entries, file, f"{_replacement(file, place)}, as a mount or a secret", report)
 
 
