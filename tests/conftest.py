@@ -54,7 +54,9 @@ def pytest_configure() -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Give the mark `quick` to the unmarked tests in the paths of scripts/test."""
+    """Give the mark `quick` to the unmarked tests in the paths of scripts/test. Only a first case keeps `guard`."""
+    if hasattr(item, "callspec") and any(item.callspec.indices.values()):
+        item.own_markers[:] = [mark for mark in item.own_markers if mark.name != "guard"]
     is_marked = any(mark.name in ("docker", "slow", "ci") for mark in item.iter_markers())
     if not is_marked and _is_in_quick_paths(item.path):
         item.add_marker(pytest.mark.quick)

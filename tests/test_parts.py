@@ -60,6 +60,7 @@ TOY_MARKS = {
     "e2e/swarm": ["docker", "quick"],
     "first/site": ["docker", "alone", "ci"],
     "sim/seed": ["ci"],
+    "sim/restore": ["slow", "guard"],
     "second/real": ["docker"],
 }
 
@@ -104,8 +105,8 @@ def checkout(tmp_path: Path) -> Checkout:
     ("arguments", "level", "ran"),
     [
         ("", "--test", "cheap swarm"),
-        ("--ci", "--dev", "seed site timed"),
-        ("first", "--dev", "cheap costly seed site swarm timed"),
+        ("--ci", "--dev", "restore seed site timed"),
+        ("first", "--dev", "cheap costly restore seed site swarm timed"),
     ],
 )
 def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level: str, ran: str) -> None:
@@ -130,10 +131,10 @@ def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
 
 @pytest.mark.slow
 def test_a_long_run_goes_on_after_a_failure_and_resumes(checkout: Checkout) -> None:
-    assert checkout.run("--long", costly="1/0", seed="1/0") == (1, "cheap costly real seed site swarm timed")
+    assert checkout.run("--long", costly="1/0", seed="1/0") == (1, "cheap costly real restore seed site swarm timed")
     assert [line.endswith(" -") for line in checkout.call("--list").stdout.splitlines()[1:]] == [True, False]
     assert checkout.run("--long", "--last-failed") == (0, "costly seed")
-    assert checkout.run("--long", "--resume") == (0, "cheap costly seed site swarm timed")
+    assert checkout.run("--long", "--resume") == (0, "cheap costly restore seed site swarm timed")
     assert checkout.run("--long", "--resume") == (0, "")
 
 

@@ -385,6 +385,14 @@ def test_a_restore_takes_the_newest_confirmed_backup_of_its_cluster(wish, listin
     assert result(choose) == expected
 
 
+def test_a_backup_from_the_future_is_restored_only_by_its_id() -> None:
+    listings = [listed(NEW, snapshot("f1", 86_400))]
+    with pytest.raises(RefusedError, match="Add --at f1 for that one, or --at b2"):
+        plans.with_snapshots(planned(RESTORE), RESTORE, listings)
+    stored, _ = plans.with_snapshots(planned(RESTORE), replace(RESTORE, snapshot="f1"), listings)
+    assert stored.transfer.snapshot == "f1"
+
+
 def test_companions_get_their_nearest_backups_from_any_repository() -> None:
     data = listed(OLD) | {"nas": Listing((NEW,), "ours"), "unused": Listing(())}
     log = listed(snapshot("l1", 60), snapshot("l2", 130), snapshot("l3", 300))

@@ -12,7 +12,7 @@ from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot, SnapshotKind
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
-from skep.planner.sets.choice import chosen_set, passed_over
+from skep.planner.sets.choice import chosen_set, passed_over, require_past
 from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 
 NOW_S, DAY_S = datetime(2026, 6, 3, 12, tzinfo=UTC).timestamp(), 86_400
@@ -128,3 +128,17 @@ def test_the_choice_names_what_it_passes_over(ages: Any, asked: Any, id: str, wa
 def test_without_a_whole_set_the_choice_says_why(ages: Any, asked: Any, error: type[Exception], text: str) -> None:
     with pytest.raises(error, match=text):
         chosen_set(listing(ages), "prod", "shop", "offsite", **asked)
+
+
+def test_a_set_from_the_future_is_not_restored_as_the_newest() -> None:
+    found = listing({1: {}, -30: {}})
+    require_past(found, found.sets[0], NOW_S)
+    with pytest.raises(RefusedError, match="Add --at b for that one, or --at a"):
+        require_past(found, found.sets[1], NOW_S)
+
+
+def test_the_parts_of_a_lost_seal_stay_while_keep_covers_them() -> None:
+    found = listing({2: {}, 1: {}, 0: {}})
+    parts = tuple(replace(part, time_s=backup.time_s) for part, backup in zip(found.snapshots, found.sets, strict=True))
+    found = replace(found, snapshots=parts, sets=found.sets[2:])
+    assert snapshots_to_forget(found, Retention("prod", "shop", Keep(last=2)), NOW_S) == ["part-a"]

@@ -154,6 +154,7 @@ async def test_a_machine_that_no_longer_exists_is_replaced_at_once(shop):
     assert (len(shop.workers), len(shop.swarm.nodes), shop.copies()) == (2, 3, [])
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["", "no label", "no quorum", "joined again", "no node"])
 def test_data_is_kept_right_after_the_state_was_lost(trouble):
@@ -185,6 +186,7 @@ def test_data_is_kept_right_after_the_state_was_lost(trouble):
     with_database(test)()
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0, 0.2, 0.5, 1, 2])
 def test_a_volume_that_is_pinned_during_a_removal_stops_it(after_s):

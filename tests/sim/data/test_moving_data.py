@@ -145,6 +145,7 @@ async def test_a_failed_or_cancelled_move_leaves_the_node_active(shop: BackedUp)
     assert (shop.runs_on(), rows(shop)) == ([home], ("row",))
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 def test_a_drain_does_not_interrupt_a_transfer():
     async def test(shop: BackedUp):

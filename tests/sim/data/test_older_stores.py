@@ -36,6 +36,7 @@ async def begin_to_overwrite(shop: Shop) -> None:
     shop.restic.last_pass_s = 2
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @either_copy
 def test_a_forgotten_restore_is_stopped_and_no_service_starts_on_its_copy(take):
@@ -47,7 +48,9 @@ def test_a_forgotten_restore_is_stopped_and_no_service_starts_on_its_copy(take):
         await go_back(shop, older)
         problems = await shop.problems(60)
         assert [reason for reason in problems if problems[reason].attention is Attention.NEEDS_YOU] == ["VolumeDamaged"]
-        assert (shop.runs_on(), shop.jobs(), shop.content(home).torn) == ([], [], True)
+        assert shop.runs_on() == []
+        assert shop.jobs() == []
+        assert shop.content(home).torn
         with pytest.raises(RefusedError, match="incomplete"):
             await shop.start(BACKUP)
         [saved] = [found for found in (await shop.core.transfers.history(VOLUME)).snapshots if found.purpose == "saved"]

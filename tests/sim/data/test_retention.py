@@ -84,6 +84,7 @@ async def test_an_append_only_repository_is_not_said_to_have_deleted_anything(sh
     )
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize(("last", "is_marked"), [(1, True), (3, True), (3, False)])
 def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int, is_marked: bool):
     async def test(shop: BackedUp):
@@ -99,7 +100,9 @@ def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int, is_marked: bo
         assert ("RetentionHeld" in await shop.problems(10)) is is_marked
         await shop.back_up_as_scheduled()
         [problem] = (await shop.problems(0)).values()
-        assert (problem.reason, "stack/shop" in problem.advice, backups(shop)) == ("RetentionHeld", True, 3)
+        assert problem.reason == "RetentionHeld"
+        assert "stack/shop" in problem.advice
+        assert backups(shop) == 3
         shop.set_policy(keep={"last": last})
         await shop.deploy()
         await shop.back_up_as_scheduled()

@@ -106,6 +106,7 @@ async def fail_a_deploy(shop: Database, **options: bool) -> str:
     return conditions["Progressing"]
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @with_database
 async def test_an_automatic_rollback_starts_no_second_writer(shop):
@@ -152,6 +153,7 @@ async def test_a_volume_is_not_free_while_the_release_that_drops_it_may_be_undon
         await shop.core.commands.rollback(NOTES, 1, Caller("ann"))
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @either_copy
 def test_a_store_from_before_a_rename_starts_no_second_writer(take):

@@ -61,6 +61,7 @@ async def rebuilt(shop: Shop) -> Machine:
     return source
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @with_shop
 async def test_the_pin_does_not_follow_a_rebuilt_machine_onto_an_unfinished_restore(shop):

@@ -264,6 +264,7 @@ async def test_a_move_takes_every_row_along_and_leaves_an_old_copy(shop):
     assert (shop.copies(), (await view(shop)).old_copies) == ([target.id], ())
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @with_shop
 async def test_a_move_back_saves_the_old_copy_and_an_old_copy_is_never_used_by_itself(shop):
@@ -427,6 +428,7 @@ async def test_a_transfer_in_a_restored_store_is_not_resumed(shop):
 # --- Restores
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @with_shop
 async def test_a_restore_needs_consent_and_keeps_what_it_overwrites(shop):

@@ -102,8 +102,9 @@ async def test_the_service_waits_for_a_drained_node(shop):
     assert shop.runs_on() == shop.copies() == [node.host.name]
 
 
+@pytest.mark.guard
 @pytest.mark.slow
-@pytest.mark.parametrize("keeps_disk", [True, False])
+@pytest.mark.parametrize("keeps_disk", [False, True])
 def test_the_label_follows_a_machine_that_joins_again_only_with_the_volume(keeps_disk):
     async def test(shop):
         await shop.deploy()
@@ -175,6 +176,7 @@ async def test_adoption_labels_the_node_and_the_next_release_adds_the_constraint
     assert await shop.problems() == {}
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @with_database
 async def test_swarms_rollback_of_the_first_pinned_release_stays_with_the_data(shop):
@@ -331,6 +333,7 @@ async def test_a_node_that_does_not_respond_is_not_taken_for_empty(shop):
     assert shop.runs_on() == shop.copies() == [node.host.name]
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 1])
 def test_machines_that_are_not_listed_yet_are_not_taken_for_empty(index):

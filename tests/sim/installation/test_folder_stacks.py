@@ -259,6 +259,7 @@ def test_a_stack_that_was_removed_by_hand_returns(laptop: Laptop) -> None:
     assert (laptop.install(), laptop.image()) == (DEPLOYED, "web:1")
 
 
+@pytest.mark.guard
 def test_all_that_the_folder_lacks_stays_and_is_named(laptop: Laptop, capsys: pytest.CaptureFixture[str]) -> None:
     laptop.project.name = "foreign"
     laptop.run(laptop.project.deploy_with_docker())

@@ -123,10 +123,12 @@ def synced(team: Team) -> Team:
     return team
 
 
+@pytest.mark.guard
 def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) -> None:
     synced.edit("2")
     synced.push()
-    assert (synced.lasting_version(), synced.is_up_to_date()) == ("2", True)
+    assert synced.lasting_version() == "2"
+    assert synced.is_up_to_date()
     synced.edit("1")
     assert "this folder's version is not deployed" in synced.preview().sections["Source"][1]
     assert (synced.install(), synced.lasting_version()) == ([], "2")
@@ -252,6 +254,7 @@ def test_a_killed_handover_can_be_repeated(team: Team, post_number: int) -> None
     assert (team.lasting_version(), team.source("state"), team.is_up_to_date()) == ("1", "synced", True)
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize("flag", ["is_new", "rebuilds"])
 def test_a_new_swarm_gets_the_folder_and_leaves_git_alone(team: Team, flag: str, capsys) -> None:
     team.push()
@@ -259,7 +262,8 @@ def test_a_new_swarm_gets_the_folder_and_leaves_git_alone(team: Team, flag: str,
     assert team.install(**{flag: True}) == DEPLOYED
     resume(team.admin, dry_run=False, confirmed=True)
     told = capsys.readouterr().out
-    assert ("has not finished" in told, "The source stays paused" in told) == (False, flag == "rebuilds")
+    assert "has not finished" not in told
+    assert ("The source stays paused" in told) == (flag == "rebuilds")
     team.install()
     assert (team.lasting_version(), team.source("state"), team.git.reads + team.git.heads) == ("2", "paused", 0)
     team.admin.post("/v1/source/resume", {})

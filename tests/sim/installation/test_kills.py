@@ -159,6 +159,7 @@ def test_a_repeat_is_safe_while_a_host_is_off(scenario: Scenario, address: str) 
         finish(site, scenario)
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 def test_a_plain_install_cannot_continue_a_killed_rebuild() -> None:
     for site in killed(wiped(installed()), **RESTORE):

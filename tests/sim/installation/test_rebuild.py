@@ -179,6 +179,7 @@ def test_the_data_is_back_before_the_services_and_only_once(admin: Admin, saved,
     assert admin.get("/v1/urls?service=shop_files")[0]["state"] == "answering"
 
 
+@pytest.mark.guard
 def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) -> None:
     """The seal has the image of the shop's files. The wiki's snapshot has none, like those of earlier versions."""
     for engine in admin.engines:
@@ -229,6 +230,7 @@ def lose_host(admin: Admin) -> None:
     admin.run(asyncio.sleep(60))
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize(
     ("fault", "told"),
     [
@@ -248,6 +250,7 @@ def test_a_fault_ends_the_rebuild_before_any_stack(admin: Admin, fault: Callable
     assert (admin.steps, admin.restic.repository) == ([], before)
 
 
+@pytest.mark.guard
 def test_existing_volumes_stay_and_named_ones_start_empty(admin: Admin, capsys) -> None:
     admin.in_world(admin.restic.write, admin.engines[2], "shop_uploads", "newer")
     admin.rebuild("wiki_pages")
@@ -256,6 +259,7 @@ def test_existing_volumes_stay_and_named_ones_start_empty(admin: Admin, capsys) 
     admin.started_empty.remove("wiki_pages")
 
 
+@pytest.mark.guard
 def test_a_failed_restore_starts_nothing_and_repeats_with_its_set(admin: Admin, saved) -> None:
     admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[0])
     failures = admin.site.sim.world.databases.failures
@@ -320,6 +324,7 @@ def test_an_earlier_time_does_not_pass_for_a_running_restore(admin: Admin, saved
     assert admin.rows() == OLDER
 
 
+@pytest.mark.guard
 def test_backups_from_the_future_need_a_time(admin: Admin, saved) -> None:
     admin.in_world(admin.restic.kernel.clock.step, -30 * 86_400)
     with pytest.raises(CommandError, match=r"(?s)a backup of stack shop is dated.*a backup of stack wiki is dated"):
@@ -375,6 +380,7 @@ def test_a_rebuild_outlasts_a_kill_of_laptop_and_server(admin: Admin, polls: int
     assert len(admin.site.core.sets.records.of("shop").transfers) == 1
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_moved_tag_gets_the_recorded_digest_if_that_exists(admin: Admin, is_lost: bool, capsys) -> None:
     registry = admin.site.sim.world.registry
@@ -435,6 +441,7 @@ def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> N
     assert admin.rows() == BACK
 
 
+@pytest.mark.guard
 def test_a_partial_volume_starts_empty_only_after_its_removal(admin: Admin) -> None:
     admin.restic.repository.lost_rows.add("second")
     with pytest.raises(CommandError, match="cannot restore wiki_pages"):
@@ -450,6 +457,7 @@ def test_a_partial_volume_starts_empty_only_after_its_removal(admin: Admin) -> N
     admin.started_empty.remove("wiki_pages")
 
 
+@pytest.mark.guard
 def test_a_pin_without_data_is_no_restored_volume(admin: Admin) -> None:
     for volume in VOLUMES:
         admin.post(f"/v1/volumes/{volume}/pin", {"node": C, "force": True})

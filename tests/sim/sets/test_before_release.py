@@ -103,6 +103,7 @@ async def test_the_plan_names_a_volume_that_joins_too_late_for_the_set(app: Appl
     assert "`skep volume backup shop_uploads --wait`" in str(plan.notes)
 
 
+@pytest.mark.guard
 def test_a_failed_backup_holds_the_deploy_until_a_retry() -> None:
     async def body(app: Application) -> None:
         await opened(app)
@@ -257,6 +258,7 @@ def test_an_automatic_rollback_names_the_set_and_restores_nothing() -> None:
     with_application(body, overview=True)()
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_paused_site_refuses_a_release_that_needs_a_set(app: Application) -> None:
     await opened(app)
@@ -280,6 +282,7 @@ async def test_a_paused_stack_is_backed_up_when_it_is_resumed(app: Application) 
     assert (image(app), len(app.sealed())) == ("web:2", 1)
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_set_that_has_aged_during_a_pause_does_not_count(app: Application) -> None:
     await opened(app)
@@ -295,6 +298,7 @@ async def test_a_set_that_has_aged_during_a_pause_does_not_count(app: Applicatio
 # --- The policy
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_new_policy_restarts_nothing_and_outlasts_a_rollback(app: Application) -> None:
     top, commands = app.file.pop("x-skep"), app.db.pop("x-skep")
@@ -324,6 +328,7 @@ async def test_a_removed_policy_returns_in_its_newest_form(app: Application) -> 
     assert stack_of((await app.core.catalog.require(SHOP)).spec) == newest
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_copy_of_a_dumped_volume_stops_its_database(app: Application) -> None:
     app.policy["while"] = "running"

@@ -45,6 +45,7 @@ async def transfer_volume(app: Application, kind: TransferKind, **fields: Any) -
     return transfer
 
 
+@pytest.mark.guard
 @with_application
 async def test_the_files_from_before_a_major_upgrade_are_refused(app: Application) -> None:
     app.policy["before_release"] = True
@@ -62,7 +63,8 @@ async def test_the_files_from_before_a_major_upgrade_are_refused(app: Applicatio
     await transfer_volume(app, TransferKind.RESTORE, as_name="aside")
     await app.start(RESTORE, force=True, any_version=True)
     restore = await app.result()
-    assert (restore.state, restore.warning.startswith("shop_db may start empty")) == ("succeeded", True)
+    assert restore.state == "succeeded"
+    assert restore.warning.startswith("shop_db may start empty")
 
 
 @pytest.mark.parametrize("has_tried", [False, True])

@@ -66,6 +66,7 @@ def test_keep_spares_the_manual_the_proven_and_the_releases_set(monkeypatch):
     with_overview(test)()
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_keep_that_comes_with_a_release_waits_for_the_next_backup(app):
     await app.open()
@@ -171,6 +172,7 @@ def test_a_restored_keep_waits_for_a_deploy_and_a_check(is_marked):
 # --- Single volumes
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize("format", ["1", "2"])
 def test_new_volumes_wait_for_the_set_of_an_earlier_swarm(format):
     async def test(app):

@@ -98,6 +98,7 @@ async def test_a_cancelled_restore_returns_the_copy_to_its_own_data(app: Applica
     assert [*app.content("copy_uploads").rows] == ["own"]
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_volume_of_another_stack_is_refused_even_while_that_is_stopped(app: Application) -> None:
     await app.open()
@@ -139,6 +140,7 @@ async def test_the_sets_of_a_removed_stack_are_listed_and_restored(app: Applicat
     assert ((await restore_copy(app)).state, has_the_set(app)) == ("succeeded", True)
 
 
+@pytest.mark.guard
 @with_application
 async def test_the_source_keeps_a_set_while_another_stack_reads_it(app: Application) -> None:
     app.policy |= {"keep": {"last": 1}}

@@ -71,6 +71,7 @@ async def test_a_switch_restarts_nothing_and_each_set_keeps_its_load(app: Applic
     assert app.databases.commands["load"].endswith(recipe_postgres.LOAD)
 
 
+@pytest.mark.guard
 @pytest.mark.parametrize(("recipe", "words"), [("postgres/9", "newer skep"), ("mariadb/1", "is of mariadb")])
 def test_a_dump_of_an_unsuited_recipe_is_refused(recipe: str, words: str) -> None:
     async def scenario(app: Application) -> None:

@@ -42,6 +42,7 @@ async def test_errors_hide_variables_and_commands(app: Application) -> None:
         assert "exited with code 2: refused [hidden] and [hidden]" in (await app.result()).error
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_sweep_needs_the_name_and_both_labels(app: Application) -> None:
     await app.open()

@@ -54,6 +54,7 @@ async def failure(app: Application, kind, **fields) -> str:
 # --- Backups
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_request_gets_one_transfer_and_keeps_others_out(app: Application) -> None:
     await app.open()
@@ -68,6 +69,7 @@ async def test_a_request_gets_one_transfer_and_keeps_others_out(app: Application
     assert ((await app.start(BACKUP, id="mine")).state, len(app.sealed())) == ("succeeded", 1)
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_failed_dump_is_no_backup_and_stops_nothing(app: Application) -> None:
     await app.open()
@@ -150,6 +152,7 @@ async def test_a_database_that_cannot_start_fails_the_backup(app: Application) -
     assert "shop_db, which does not run or is not healthy" in await failure(app, BACKUP)
 
 
+@pytest.mark.guard
 @with_application
 async def test_space_is_checked_first(app: Application) -> None:
     await app.open()
@@ -189,6 +192,7 @@ def test_the_removal_of_the_stack_leaves_whole_volumes(kind, step: str, state: s
 # --- Restores
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_restore_needs_force_and_names_each_difference(app: Application) -> None:
     app.file["volumes"] |= {"old": {}, "new": {}}
@@ -230,6 +234,7 @@ async def test_a_set_is_chosen_by_time_id_and_repository(app: Application) -> No
         await app.plan(BACKUP)
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_bad_load_touches_neither_services_nor_data(app: Application) -> None:
     await app.open()
@@ -242,6 +247,7 @@ async def test_a_bad_load_touches_neither_services_nor_data(app: Application) ->
     assert (app.tasks(), [*app.content(DATA).rows]) == (tasks, app.rows)
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_paused_site_restores_and_drills_without_a_write(app: Application) -> None:
     await app.open()
@@ -292,6 +298,7 @@ def test_a_new_swarm_gets_its_data_without_force_and_only_once() -> None:
 # --- Drills
 
 
+@pytest.mark.guard
 @with_application
 async def test_a_drill_finds_damage_and_takes_the_proof_back(app: Application) -> None:
     await app.open()

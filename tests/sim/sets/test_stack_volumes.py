@@ -249,6 +249,7 @@ async def test_a_restore_names_a_dependant_that_has_ended_and_does_not_wait_for_
     assert "worker" in app.running
 
 
+@pytest.mark.guard
 @with_app
 async def test_a_failure_undoes_a_volume_that_was_complete(app):
     data, uploads = await app.parts()
@@ -298,11 +299,13 @@ async def test_new_volumes_need_one_job_each_and_are_marked_before_their_load(ap
     assert (app.partial(app.db), app.shop.labelled("shop_new")) == ((), [app.db.id])
 
 
+@pytest.mark.guard
 @with_app
 async def test_no_dump_is_loaded_into_a_volume_that_has_got_data_since_the_plan(app):
     await app.start(RESTORE, (TransferItem("shop_new", is_dump=True, target=app.web.id),))
     app.shop.restic.write(app.web.host, "shop_new", "row")
-    assert ("since the plan" in (await app.ended("failed")).transfer.error, app.partial(app.web)) == (True, ())
+    assert "since the plan" in (await app.ended("failed")).transfer.error
+    assert app.partial(app.web) == ()
 
 
 @either_copy
@@ -318,6 +321,7 @@ def test_an_older_store_learns_of_a_load_in_place(take):
     with_app(test)()
 
 
+@pytest.mark.guard
 @with_app
 async def test_a_reservation_keeps_commands_from_its_volumes_and_nodes(app):
     shop, forced = app.shop, VolumeRequest(DATA, "ann", force=True)
@@ -338,6 +342,7 @@ async def test_a_reservation_keeps_commands_from_its_volumes_and_nodes(app):
             await command()
 
 
+@pytest.mark.guard
 @with_app
 async def test_the_look_for_anonymous_volumes_covers_dependants(app):
     app.shop.file["services"]["worker"]["image"] = "web:2"

@@ -73,6 +73,7 @@ async def test_a_crashing_first_deploy_has_only_its_usual_alert(site: Followed) 
     assert (await site.push(ONE), [alert.reason for alert in await site.alerts()]) == ("synced", ["CrashLooping"])
 
 
+@pytest.mark.guard
 @scenario
 async def test_a_refused_commit_removes_nothing_and_is_read_once(site: Followed) -> None:
     await site.push(ONE)
@@ -227,6 +228,7 @@ def test_a_former_leader_deploys_no_outdated_commit(monkeypatch: pytest.MonkeyPa
     play(steps)
 
 
+@pytest.mark.guard
 @scenario
 async def test_a_restored_store_pauses_the_source(site: Followed) -> None:
     await site.push(ONE)

@@ -21,6 +21,7 @@ def volumes(farm: Farm) -> list[dict[str, str]]:
     return sorted(found, key=str)
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("setting", ["", START_FIRST, "deploy: {replicas: 3}", "ports: ['80:80']"])
 def test_replacements_take_over_anonymous_volumes(setting: str) -> None:
@@ -41,7 +42,8 @@ def test_replacements_take_over_anonymous_volumes(setting: str) -> None:
         assert volumes(farm) == first
         for release in (2, 3):
             plan = await deploy(farm, file(release), replicas=replicas)
-            assert (volumes(farm), (await view(farm)).converged) == (first, True)
+            assert volumes(farm) == first
+            assert (await view(farm)).converged
             assert ("stops first" in plan.services[0].note) == (setting == START_FIRST)
 
     farmed(body)

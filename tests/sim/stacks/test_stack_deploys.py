@@ -464,6 +464,7 @@ async def test_a_stack_can_be_deployed_again_while_it_is_being_deleted(it: Shop)
         await it.core.commands.rollback(SHOP, None, Caller("ann"))
 
 
+@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("during_deploy", [False, True])
 @either_copy
