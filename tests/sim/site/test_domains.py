@@ -300,3 +300,21 @@ def test_a_replica_on_the_wrong_network_fails_its_release(monkeypatch: pytest.Mo
         assert not await site.needs_you()
 
     served(body)
+
+
+@pytest.mark.parametrize(("is_release", "within_s"), [(False, 90), (True, 180)])
+def test_no_alert_waits_for_a_long_start_period(is_release: bool, within_s: float) -> None:
+    async def body(site: Site) -> None:
+        text = APP.replace("SETTINGS", STACKS["shop"]).replace("interval: 1s", "interval: 1s, start_period: 5m")
+        text = text.replace("replicas: 2", "replicas: 1, update_config: {order: stop-first}")
+        await site.deploy("shop", text)
+        await site.clock.sleep(90)
+        site.site.swarm.services.unhealthy_images["web:1"] = "connection refused"
+        if is_release:
+            await site.send("shop", text.replace("image: web:1", "image: web:1\n    command: new"))
+        else:
+            site.site.swarm.services.end("shop_web", 1, 3)
+        await site.clock.sleep(within_s)
+        assert "UrlFailing" in [alert.reason for message in site.messages() for alert in message.problems]
+
+    served(body)

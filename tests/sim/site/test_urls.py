@@ -5,7 +5,6 @@ import pytest
 from skep.model.maintenance import RoundStep
 from skep.model.spec import Key
 from skep.model.transfers import TransferKind
-from skep.planner.urls.watch import INTERVAL_S
 from tests.sim.maintenance.maintained import ANN
 from tests.sim.own_hosts import B, C
 from tests.sim.site.installation import URL, Installation, installed
@@ -37,7 +36,10 @@ def test_each_problem_is_told_once_through_backups_and_restarts() -> None:
     installed(body)
 
 
-def test_a_stop_alarms_nobody() -> None:
+@pytest.mark.parametrize("offset_s", [0, 1, 15, 29])
+def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url(offset_s: int) -> None:
+    """If the host dies just before a probe, the URL is a problem before the Swarm misses the host."""
+
     async def body(site: Installation) -> None:
         for key in (Key.parse("stack/shop"), DB):
             await site.core.lifecycle.carry_out("stop", key, (), ANN)
@@ -45,18 +47,7 @@ def test_a_stop_alarms_nobody() -> None:
             assert (await state(site), site.alerts()) == ("stopped", [])
             await site.core.lifecycle.carry_out("start", key, (), ANN)
             await site.clock.sleep(60)
-
-    installed(body)
-
-
-@pytest.mark.parametrize("offset_s", [0, 1, 5, 20])
-def test_the_alert_of_a_dead_url_names_the_lost_host(offset_s: int) -> None:
-    """The first probe comes `offset_s` after the death. An early one fails before the Swarm misses the host."""
-
-    async def body(site: Installation) -> None:
-        await site.clock.sleep(90)
-        site.core.urls.hurry(FRONT)
-        await site.clock.sleep(INTERVAL_S - offset_s)
+        await site.clock.sleep(offset_s)
         site.site.switch(site.db_host, on=False)
         await site.clock.sleep(200)
         causes = {alert.reason: alert.cause for alert in site.alerts()}
