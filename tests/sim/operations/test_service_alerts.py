@@ -221,6 +221,22 @@ def test_a_restart_of_docker_repeats_no_finished_migration() -> None:
     simulated(body)
 
 
+@pytest.mark.parametrize(("away_s", "replicas"), [(0, 2), (3600, 1)])
+def test_only_a_recent_restart_of_docker_replaces_other_replicas(away_s: int, replicas: int) -> None:
+    async def body(site: Site) -> None:
+        async with site.sim.running():
+            await site.sim.apply(SERVER | {"Ports": [], "Count": 2})
+            await asyncio.sleep(20)
+        await restart_docker(site, exits_cleanly=True)
+        assert running(site) == 1
+        site.sim.clock.step(away_s)
+        async with site.sim.running():
+            await asyncio.sleep(100)
+            assert running(site) == replicas
+
+    simulated(body)
+
+
 # --- Crashes
 
 

@@ -21,6 +21,9 @@ ASK_TIMEOUT_S = 5.0
 PATIENCE_S = 60.0
 """How long a completion waits for an unresponsive engine. One that has just started may refuse the first calls."""
 
+RECENT_S = 3600.0
+"""A repair also replaces the running replicas. An older exit is not worth that, so an upgrade of skep leaves it."""
+
 
 class EngineRestarts:
     """Marks the tasks that an engine's restart has ended. It remembers the answer for each task.
@@ -41,7 +44,10 @@ class EngineRestarts:
 
         A completion is final once it is recorded. So a task counts as unfinished until its engine has answered.
         """
-        suspects = {last: _suspects(last, tasks, restart) for last in last_tasks(service, tasks)}
+        newest = last_tasks(service, tasks)
+        if restart.policy != "none" and any(task.runs for task in tasks):
+            newest = [last for last in newest if self._clock.wall_s() - last.since_s < RECENT_S]
+        suspects = {last: _suspects(last, tasks, restart) for last in newest}
         if new := [task for found in suspects.values() for task in found if task.id not in self._known]:
             nodes = {node.id: node for node in await manager.nodes()}
             await asyncio.gather(*(self._learn(cluster, nodes.get(task.node_id), task) for task in new))
