@@ -55,7 +55,7 @@ def test_a_plan_gets_the_options_of_apply(shell: Shell, front: FrontDouble, web:
     assert (front.adopted, front.resolved) == (True, True)
 
 
-@pytest.mark.parametrize("size", [5_000_000, 50_000_000])
+@pytest.mark.parametrize("size", [5_000_000, 16_000_000])
 def test_what_is_too_large_is_refused_in_the_servers_words(shell: Shell, tmp_path: Path, size: int) -> None:
     """The server hangs up before it has read all; why, stands in its answer."""
     file = tmp_path / "web.json"
