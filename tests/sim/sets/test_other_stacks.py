@@ -147,10 +147,12 @@ async def test_the_source_keeps_a_set_while_another_stack_reads_it(app: Applicat
     await app.open()
     old = await app.do(BACKUP, due_s=app.sim.clock.wall_s())
     await deploy_copy(app)
-    app.databases.times_s["load"] = 600
+    app.databases.times_s["load"] = 120
     await app.core.sets.start(REQUEST)
-    await app.do(BACKUP, due_s=app.sim.clock.wall_s())
-    await app.sim.clock.sleep(120)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("skep.controller.backups.upkeep.YIELD_MAX_S", 0)  # as if the restore took many hours
+        await app.do(BACKUP, due_s=app.sim.clock.wall_s())
+        await app.sim.clock.sleep(40)
     assert app.core.sets.records.of("copy").active
     assert old.set_id in [found.id for found in (await app.core.sets.backups("shop")).sets]
     assert (await app.core.sets.get("copy", wait_s=3600)).state == "succeeded"

@@ -272,7 +272,6 @@ async def test_a_failed_deploy_by_hand_is_not_blamed_on_the_commit(site: Followe
     assert (await site.states(), await site.attention()) == ({"shop": "synced"}, {"RollFailed": "needs-you"})
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @scenario
 async def test_a_push_starts_no_stopped_stack(site: Followed) -> None:
