@@ -10,9 +10,10 @@ from skep.model.spec import GroupSpec, Kind, PluginRef
 from skep.model.state import Role
 from skep.specs import parse, validation
 from skep.specs.endpoints import SshTarget
+from skep.specs.group import host_group_faults
 from skep.specs.parse import ParsedSpec, SourceFile
 from skep.specs.schema import Properties
-from skep.specs.ssh_hosts import SshProperties, address_fault, host_group_faults
+from skep.specs.ssh_hosts import SshProperties, address_fault
 
 HOSTS_PLUGIN = "instance-ssh"
 SWARM_FLAVOR = "flavor-swarm"

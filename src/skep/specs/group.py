@@ -130,3 +130,13 @@ def resolve_updating(surge: Amount | None, unavailable: Amount | None, count: in
     if max_surge == 0 and not max_unavailable:
         max_unavailable = 1
     return Updating(max_surge, max_unavailable)
+
+
+def host_group_faults(spec: GroupSpec) -> Iterator[Fault]:
+    """The fields that a group of hosts cannot have."""
+    if spec.allocation.size:
+        yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
+    if spec.images:
+        yield Fault("skep copies no images to hosts: push them to a registry", "Properties.Images")
+    if spec.updating != Updating():
+        yield Fault("has no effect, because skep never replaces a host", "Properties.Updating")

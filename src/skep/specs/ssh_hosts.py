@@ -9,7 +9,6 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.errors import Fault
-from skep.model.spec import GroupSpec, Updating
 from skep.specs.endpoints import SshTarget, ssh_target
 from skep.specs.schema import Properties
 from skep.specs.validation import validated_by
@@ -77,13 +76,3 @@ def address_fault(text: str) -> str:
     if address.is_loopback or address.is_unspecified or address.is_multicast:
         return f"{text} must be an address at which the other hosts reach this one"
     return "" if str(address) == text else f"write {text} as {address}"
-
-
-def host_group_faults(spec: GroupSpec) -> Iterator[Fault]:
-    """The fields that a group of hosts cannot have."""
-    if spec.allocation.size:
-        yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
-    if spec.images:
-        yield Fault("skep copies no images to hosts: push them to a registry", "Properties.Images")
-    if spec.updating != Updating():
-        yield Fault("has no effect, because skep never replaces a host", "Properties.Updating")

@@ -14,9 +14,9 @@ from skep.model.state import Role
 from skep.planner.render.docker_limits import faults_on
 from skep.ports import ChecksLogicalIds, Joins, LendsHosts, Plugins, can
 from skep.specs.canonical import to_json
+from skep.specs.group import host_group_faults
 from skep.specs.hidden_values import HiddenValues
 from skep.specs.parse import ParsedSpec
-from skep.specs.ssh_hosts import host_group_faults
 from skep.store.documents import SpecDocument
 
 
