@@ -30,6 +30,7 @@ def rollback_of(job: dict[str, Any], web: dict[str, Any], defaults: Defaults = N
         ({"deploy": {**ONCE, "replicas": 0}, "x-skep": {"schedule": "@daily"}}, "restore"),
         ({"deploy": {**ONCE, "replicas": 0}}, "restore"),
         ({"deploy": ONCE, "ports": ["80:80"]}, "restore"),
+        ({"deploy": {**ONCE, "labels": {"traefik.enable": "true"}}}, "restore"),
         ({"restart": "on-failure"}, "restore"),
     ],
 )

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from skep.model.engine import is_job
 from skep.model.json import list_at, value_at
-from skep.model.routers import has_health_check
+from skep.model.routers import ENABLE_LABEL, has_health_check
 from skep.model.stack import IMAGE_LABEL, StackContents, StackService
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.domains import start_first
@@ -44,7 +44,8 @@ def _is_one_shot(service: StackService) -> bool:
     body = service.body
     if service.options.schedule or value_at(body, "Mode", "Replicated", "Replicas") == 0:
         return False
-    serves = service.options.domains or has_health_check(body) or list_at(body, "EndpointSpec", "Ports")
+    is_routed = service.options.domains or value_at(body, "Labels", ENABLE_LABEL) == "true"
+    serves = is_routed or has_health_check(body) or list_at(body, "EndpointSpec", "Ports")
     return is_job(body) or (value_at(body, "TaskTemplate", "RestartPolicy", "Condition") == "none" and not serves)
 
 
