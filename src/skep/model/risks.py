@@ -27,7 +27,7 @@ class RiskKind(Enum):
     VOLUME_UNUSED = auto()
     """A volume starts empty while another is unused, and nothing shows that it takes that one's place."""
     PATH_CHANGED = auto()
-    """A `./path` loses its volume, or hides other content."""
+    """A `./path` or a database loses its volume, or a path hides other content."""
     DATABASE_VERSION = auto()
     """A database gets a major version that cannot read its files."""
     IDLE_DATABASE_VERSION = auto()

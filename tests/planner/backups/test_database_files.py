@@ -8,16 +8,11 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.database_images import major_of, server_in
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.planner.backups.database_files import (
-    Mismatch,
-    can_read,
-    database_volumes,
-    file_notes,
-    set_mismatches,
-)
+from skep.planner.backups.database_files import Mismatch, can_read, file_notes, set_mismatches
 from skep.planner.backups.members import Member
 from skep.planner.backups.policy_checks import policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_notes
+from skep.planner.volumes.databases import database_volumes
 from tests.specs.compose.reading import read
 
 A = "@sha256:" + "a" * 64

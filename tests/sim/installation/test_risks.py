@@ -68,6 +68,7 @@ MATRIX = {
     "failure without data": Edit(stack(), stack("", BAD), "undone undone stays"),
     "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
     "major version": Edit(ON_16, ON_17, risk=UNREADABLE),
+    "unmounted database": Edit(ON_16, stack("", "postgres:16"), risk="no longer have the data of volume shop_data"),
     "backed-up key": Edit(stack("data:/data", top=BACKED_UP), stack("files:/data", top=BACKED_UP)),
     "key": Edit(DATA, RENAMED),
     "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
@@ -165,6 +166,22 @@ def test_a_rebuild_and_a_rollback_are_never_blocked(roads: Roads) -> None:
     roads.command("rollback")
     assert roads.site.images() == {"web": "postgres:16"}
     assert "skep stack deploy" not in roads.laptop.plan()
+
+
+def test_a_rollback_to_the_folders_release_does_not_blame_the_folder(roads: Roads) -> None:
+    def release(image: str) -> Stacks:
+        kept = {"image": image, "x-skep": {"rollback": "keep"}}
+        return {"shop": {"services": {"web": {"image": image}, "kept": kept}}}
+
+    roads.start(Road.INSTALL, release("web:1"))
+    assert roads.send(Road.BY_HAND, release("web:2")).has_succeeded
+    roads.command("rollback")
+    roads.write(release("web:1"))
+    assert "To return to the folder's version" in roads.laptop.plan()
+
+    roads.start(Road.INSTALL, release("web:2"))
+    roads.command("rollback")
+    assert "The folder still has the release that was rolled back" in roads.laptop.plan()
 
 
 @pytest.mark.slow

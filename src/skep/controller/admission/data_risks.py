@@ -20,9 +20,10 @@ from skep.model.remarks import Remark
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.volumes import Pin, VolumeSwap, VolumeUse
-from skep.planner.backups.database_files import database_of, database_volumes
+from skep.planner.backups.database_files import database_of
 from skep.planner.backups.database_upgrades import DeployedDatabase, version_risks
 from skep.planner.stacks.risks import Acceptance, judge_risks
+from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.real_mounts import file_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
 from skep.specs.canonical import to_json

@@ -37,13 +37,13 @@ from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer, StoredTransfers, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import dependency_order, plans
-from skep.planner.backups.database_files import database_volumes
 from skep.planner.backups.observation import TransferObservation, VolumeUser, guarded_volumes, watched_nodes, will_start
 from skep.planner.backups.plans import EngineVolumes, TransferRoute
 from skep.planner.backups.records import concerns, disturbs, keeps_stopped, mounted
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.volumes.changes import VolumeSurvey, survey_of, would_rerun
+from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
 from skep.ports import Engine
 from skep.store.documents import SpecDocument, spec_of

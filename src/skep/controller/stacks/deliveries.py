@@ -89,8 +89,15 @@ def _view(document: SpecDocument) -> DeliveryView | None:
         delivery.mark,
         delivery.confirmed and not (has_failed or is_undone),
         replaced,
-        rolled_back=bool(replaced and deploy.restores),
+        rolled_back=bool(replaced and deploy.restores) and not _returns_to(document, delivery),
     )
+
+
+def _returns_to(document: SpecDocument, delivery: Delivery) -> bool:
+    """Whether the newest generation is a rollback to the delivered contents. Its kept services may differ from them."""
+    target = current_deploy(document).restores
+    restored = (revision for revision in readable(document.history) if revision.generation == target)
+    return any(contents_hash(revision.spec) == delivery.contents for revision in restored)
 
 
 def _is_undone(document: SpecDocument, delivery: Delivery) -> bool:

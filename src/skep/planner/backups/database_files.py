@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.builds import is_build
 from skep.model.database_images import major_of, server_in
-from skep.model.databases import is_within, suitable_database
+from skep.model.databases import suitable_database
 from skep.model.durations import time_text
 from skep.model.engine import Service
 from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
@@ -24,33 +24,9 @@ from skep.planner.backups.members import Member
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.service_spec import image_of
 from skep.planner.volumes.changes import VolumeSurvey
+from skep.planner.volumes.databases import database_volumes
 
 WAY_PAST = "If you know that the server can read them, add --any-version"
-
-_DATA_FOLDERS = ("/var/lib/postgresql", "/var/lib/mysql", "/bitnami/postgresql", "/bitnami/mariadb", "/bitnami/mysql")
-"""The folders that hold a server's data in any image."""
-
-_MONGO_FOLDER = "/data/db"
-
-
-def database_volumes(spec: WorkloadSpec) -> set[str]:
-    """The volumes in which a workload keeps a database's files.
-
-    The image alone does not tell, because it also serves as a client, as in a job that runs `pg_dump`.
-    """
-    folders = [*_DATA_FOLDERS, *(value for name, value in spec.env if name == "PGDATA" and value)]
-    if server_in(spec.image) == "mongo":
-        folders.append(_MONGO_FOLDER)
-    written = (mount for mount in spec.mounts if mount.type == "volume" and mount.source and not mount.read_only)
-    volumes = {mount.source for mount in written if any(_overlap(mount.target, folder) for folder in folders)}
-    if spec.stack and spec.stack.options.dump_of:
-        volumes.add(spec.stack.options.dump_of)
-    return volumes
-
-
-def _overlap(target: str, folder: str) -> bool:
-    """Whether either path lies in the other, or they are the same."""
-    return is_within(target, folder) or is_within(folder, target)
 
 
 def database_of(volume: str, specs: Iterable[WorkloadSpec]) -> WorkloadSpec | None:

@@ -12,6 +12,7 @@ Read `sites.py` first: it finds each volume's node from labels, stored pins and 
 - `checks.py` refuses a spec that would put two servers on the same data, and warns about data without a pin.
 - `paths.py` says what a `./path` becomes, and finds the changes that would leave its data behind.
 - `swaps.py` finds a change that puts an empty volume in place of one with data.
+- `databases.py` finds the volumes that hold a database's files.
 - `changes.py` plans `skep volume pin` and `skep volume rm`.
 - `real_mounts.py` finds files in anonymous volumes, and `settings.py` compares the drivers and options of volumes.
 

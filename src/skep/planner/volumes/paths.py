@@ -8,11 +8,13 @@ import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from skep.model.database_images import server_in
 from skep.model.json import list_at, object_at
 from skep.model.paths import FOLDER_LABEL, PATH_LABEL, mounted_paths
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
+from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.swaps import naming_edit
 
 _LINES_MAX = 3
@@ -73,7 +75,7 @@ class PathChange:
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
-    """The targets that leave a path's volume, or that get one in place of other content.
+    """The targets that leave a path's or a database's volume, or that get a path's in place of other content.
 
     Both lists are the workloads of one stack. A new service is compared with those that have left the file, since it
     may be one of them under another name.
@@ -102,13 +104,21 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
             continue
         old_path = mounted_paths(old).get(before.target, "")
         new_path = mounted_paths(new).get(after.target, "") if after else ""
-        if not (old_path or new_path or _has_settings_at(new, before.target)):
+        if not (old_path or new_path or _has_settings_at(new, before.target) or _unmounts_database(old, new, before)):
             continue
         data = f"volume {before.source}" if before.type == "volume" else before.source
         effect = f"{new.name} would no longer have the data of {data} at {before.target}"
         if after and after.source:
             effect += f", but {'volume ' if after.type == 'volume' else ''}{after.source}"
         yield _change(new, effect, _remedy(new, before, old_path, new_path), before.source)
+
+
+def _unmounts_database(old: WorkloadSpec, new: WorkloadSpec, before: Mount) -> bool:
+    """Whether a database loses this mount of its files and gets no other, so that it starts on an anonymous volume."""
+    if not server_in(new.image) or before.source not in database_volumes(old) or database_volumes(new):
+        return False
+    written = {mount.source for mount in new.mounts if mount.source and not mount.read_only}
+    return written <= {mount.source for mount in old.mounts}
 
 
 def _remedy(new: WorkloadSpec, before: Mount, old_path: str, new_path: str) -> str:
