@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -10,6 +11,7 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.server import files_of
 from skep.model.images import unaliased
+from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.installation.folders import make_old
 from tests.sim.installation.test_folder_stacks import Laptop
@@ -247,6 +249,36 @@ def test_a_failed_job_fails_no_rollback_and_counts_when_it_runs_again(shop: Shop
     assert shop.back_up() == "succeeded"
     assert shop.migrations() == 2
     assert "(not rolled back: the job migrate may have changed data)" in shop.failure("3")
+
+
+@pytest.mark.parametrize("has_completed", [True, False])
+def test_a_backup_records_no_image_with_which_a_kept_job_has_failed(shop: Shop, has_completed: bool) -> None:
+    if has_completed:
+        shop.add_migration()
+    shop.add_uploads()
+    shop.release_with_backups()
+    shop.add_migration()
+    shop.services["migrate"]["command"] = ["exit 1"]
+    shop.failure("2")
+    shop.command("rollback")
+    assert shop.back_up() == "succeeded"
+    seal = shop.sim.world.restic.repository.tagged(SEAL_TAG)[-1]
+    tags = (dict(parse_qsl(tag.partition("=")[2])) for tag in seal.tags if tag.startswith("skep.image="))
+    images = {tag["service"]: tag["image"] for tag in tags}
+    assert images.get("shop_migrate") == (images["shop_web"] if has_completed else None)
+
+
+def test_a_release_that_returns_warns_that_its_kept_job_does_not_run(shop: Shop) -> None:
+    shop.add_migration()
+    shop.release("1")
+    shop.release("2")
+    shop.command("rollback")
+    shop.write("3")
+    assert "does not run again" not in shop.laptop.plan()
+    shop.web["environment"] = {"FIXED": "yes"}
+    shop.write("2")
+    assert "first run `skep job run shop_migrate --wait`" in shop.laptop.plan()
+    shop.laptop.post("/v1/workloads/shop_migrate/runs", {})
 
 
 def test_nothing_leads_back_to_the_release_that_a_failed_rollback_has_left(shop: Shop) -> None:

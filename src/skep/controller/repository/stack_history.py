@@ -78,6 +78,17 @@ def left_generations(document: SpecDocument) -> set[int]:
     return left
 
 
+def unfinished_jobs(document: SpecDocument, generation: int) -> dict[str, str]:
+    """The jobs that the rollback of this generation has kept unfinished, each with its last good image, or ""."""
+    deploys = {entry.generation: entry.deploy for entry in since_deletion(document) if entry.deploy}
+    rollback = deploys.get(generation, Deploy())
+    jobs = dict.fromkeys(rollback.kept_jobs if rollback.succeeded else (), "")
+    for deploy in (deploy for deploy in reversed(deploys.values()) if deploy.succeeded):
+        completed = jobs.keys() - {*deploy.kept_jobs, *deploy.failed_later}
+        jobs |= {image.service: image.image for image in deploy.images if image.service in completed}
+    return jobs
+
+
 def is_deploy_open(document: SpecDocument) -> bool:
     """Whether the stack's newest deploy waits or is under way, and needs no user to go on."""
     deploy = current_deploy(document)

@@ -14,7 +14,8 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.repository.stack_history import current_deploy
+from skep.controller.repository.stack_history import current_deploy, unfinished_jobs
+from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
@@ -128,7 +129,17 @@ class StackTransferPlanner:
         document = await self.document(stack.name)
         data = await self.cluster_volumes.read(stack.cluster, [member.volume for member in stack.members])
         is_deploying = document is not None and _is_deploying(document, revision)
-        return StackObservation(stack, data, revision, is_deploying, stopped)
+        failed_jobs = await self._failed_jobs(document, revision) if document else {}
+        return StackObservation(stack, data, revision, is_deploying, stopped, failed_jobs)
+
+    async def _failed_jobs(self, document: SpecDocument, revision: int) -> dict[str, str]:
+        """The last good images of the kept jobs that still have not completed. Swarm may have retried them."""
+        images = {}
+        for job, image in unfinished_jobs(document, revision).items():
+            key = workload_key(document.key.name, job)
+            if not (await self.cluster_volumes.observations.record(key)).ledger.completed:
+                images[key.name] = image
+        return images
 
     async def listing(self, observed: StackObservation, repository: str, of: str = "") -> Listing | JobFailure:
         """List the stack's sets in a repository, or those `of` another stack, with a restic job.

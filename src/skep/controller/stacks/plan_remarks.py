@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from skep.controller.repository.stack_history import since_deletion
 from skep.controller.stacks.objects import contents_of
-from skep.controller.stacks.rollbacks import rollback_remarks
+from skep.controller.stacks.rollbacks import kept_job_warnings, rollback_remarks
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -25,6 +25,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey, services),
         *rollback_remarks(survey),
+        *kept_job_warnings(survey, services),
         *lan_notes(survey.spec.contents.services),
         *_open_ports(survey, services),
     ]

@@ -7,7 +7,7 @@ adopted, so each deploy stores these services as it found them.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import left_generations, stack_of
+from skep.controller.repository.stack_history import current_deploy, left_generations, stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
@@ -20,6 +20,7 @@ from skep.model.remarks import Remark
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
+from skep.model.views import ServicePlanView
 from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
@@ -113,6 +114,22 @@ def rollback_remarks(survey: StackSurvey) -> Iterator[Remark]:
         yield Remark(
             f"the next change of this stack deploys the builds in {BUILDS_FILE}. Before that, revert its entries for "
             f"{', '.join(built)}, or build a corrected source"
+        )
+
+
+def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) -> Iterator[Remark]:
+    """Warn of the completed jobs that the first deploy after a rollback skips. A restore may have undone their work."""
+    before = survey.before
+    if survey.rollback or before is None or before.fault or not (rollback := current_deploy(before)).restores:
+        return
+    prefix = f"{survey.spec.name}_"
+    unchanged = {plan.name: survey.own_workload(plan.name) for plan in services if plan.change == "unchanged"}
+    workloads = {name.removeprefix(prefix): workload for name, workload in unchanged.items() if workload}
+    unfinished = rollback.kept_jobs if rollback.succeeded else ()
+    for job in (job for job in _kept_jobs(before, workloads) if job not in unfinished):
+        yield Remark.warning(
+            f"the job {job} does not run again, because the rollback has kept it and it is unchanged. If you have "
+            f"restored data from before its last run, first run `skep job run {prefix}{job} --wait`"
         )
 
 

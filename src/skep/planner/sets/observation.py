@@ -1,7 +1,7 @@
 """A stack and its Swarm, as they concern a backup, restore or drill."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import sha256
 
 from skep.model.copy_marks import marks_on
@@ -19,6 +19,7 @@ class StackObservation:
     data: the Swarm, with the tasks of the services that mount the members.
     revision: the newest generation that has reached a workload. It `is_deploying` until it succeeds or fails.
     stopped: the short names of the services that a user has stopped, or scaled to 0.
+    failed_jobs: by full name, the last good image of each unfinished job that a rollback has kept, or "".
     """
 
     stack: CoveredStack
@@ -26,6 +27,7 @@ class StackObservation:
     revision: int = 0
     is_deploying: bool = False
     stopped: Collection[str] = ()
+    failed_jobs: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def members_to_save(self) -> list[Member]:
@@ -39,10 +41,11 @@ class StackObservation:
 
     @property
     def images(self) -> Mapping[str, str]:
-        """The image of each service that exists, by its full name."""
+        """The image of each service that exists, by its full name. A failed job's would fail a rebuild."""
         live = {service.name: service.spec for service in self.data.services}
         names = (spec.name for spec in self.stack.services.values())
-        return {name: unaliased(image_of(live[name])) for name in names if name in live}
+        images = {name: self.failed_jobs.get(name, image_of(live[name])) for name in names if name in live}
+        return {name: unaliased(image) for name, image in images.items() if image}
 
     def is_up(self, service: str) -> bool:
         """Whether the service with this short name runs. With a health check, Swarm says so only once it is healthy."""
