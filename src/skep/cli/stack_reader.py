@@ -17,6 +17,7 @@ from skep.model.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import STACKS
+from skep.model.remarks import Severity
 from skep.model.spec import StackSpec
 from skep.model.user_text import decode
 from skep.specs.compose.builds import unbuilt_faults
@@ -77,7 +78,7 @@ def load_stack(
         heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
         raise CommandError("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
     for warning in filter(stack.is_general, stack.warnings):
-        _warn(str(warning))
+        _warn(str(warning), stack.severity(warning))
     return stack
 
 
@@ -133,7 +134,7 @@ def rendered(stack: Stack) -> Mapping[str, Any]:
 def _print_remaining(stack: Stack, warnings: Sequence[Fault]) -> None:
     for warning in warnings:
         if not stack.is_general(warning):
-            _warn(str(warning))
+            _warn(str(warning), stack.severity(warning))
 
 
 class StackRequestFile(dict[str, str]):
@@ -202,8 +203,8 @@ def located(refusal: ServerRefusalError, stacks: Mapping[str, Stack]) -> str:
     )
 
 
-def _warn(message: str) -> None:
-    sys.stderr.write(f"skep: warning: {plain(message)}\n")
+def _warn(message: str, severity: Severity = Severity.WARNING) -> None:
+    sys.stderr.write(f"skep: {severity}: {plain(message)}\n")
 
 
 def _working_directory() -> str:

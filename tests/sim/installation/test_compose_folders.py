@@ -71,4 +71,5 @@ def test_the_first_plan_and_later_ones_list_the_ports_once(laptop: Laptop) -> No
     first = "\n".join(plan_stacks(None, laptop.read(), is_new=True).lines)
     for plan in (first, laptop.plan()):
         assert plan.count("Note: ports open to everybody who can reach the hosts: 222 of shop_web") == 1
-        assert plan.count("ports left out") == 1
+        [left_out] = (line.strip() for line in plan.splitlines() if "ports left out" in line)
+        assert left_out.startswith("Note: ")

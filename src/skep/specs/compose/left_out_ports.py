@@ -19,7 +19,7 @@ _OTHER_ADDRESS = (
 
 
 def leave_out_ports(namespace: Namespace) -> None:
-    """Remove those ports from the project in place, and list them in one warning."""
+    """Remove those ports from the project in place, and list them in one note."""
     report = namespace.report
     closes_needless = report.compose_defaults.closes_needless_ports and not _defines_proxy(namespace)
     left_out: dict[OpenPort, Section] = {}
@@ -35,7 +35,7 @@ def leave_out_ports(namespace: Namespace) -> None:
         if "ports" in service:
             service["ports"] = kept
     if left_out:
-        _warn(left_out, report)
+        _note(left_out, report)
 
 
 def _defines_proxy(namespace: Namespace) -> bool:
@@ -69,13 +69,13 @@ def _is_http3(port: Section, service: Section) -> bool:
     return port["published"] in PROXY_PORTS and port["published"] in over_tcp
 
 
-def _warn(left_out: dict[OpenPort, Section], report: Report) -> None:
+def _note(left_out: dict[OpenPort, Section], report: Report) -> None:
     """List the ports. The example of a kept one avoids the proxy's ports, which would be refused."""
     first, entry = next(iter(left_out.items()))
     published = "PORT" if first.number in PROXY_PORTS else first.number
     protocol = "" if first.protocol == "tcp" else f", protocol: {first.protocol}"
     example = f"{{target: {entry.get('target', 'PORT')}, published: {published}{protocol}, mode: ingress}}"
-    report.warn(
+    report.note(
         entry.place,
         f"ports left out, because a Swarm would open them to everybody: {ports_text(left_out)}. "
         f"Other services and an x-skep.domain do not need them. To keep one, write it like `{example}`",

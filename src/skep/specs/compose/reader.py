@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
+from skep.model.remarks import Severity
 from skep.model.stack import StackContents, StackData, StackService
 from skep.specs.compose import backups, builds, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
@@ -41,7 +42,7 @@ class ServiceChange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The result of reading stack files. `swarm_only`, `occasional` and `encrypted` are as in `Report`.
+    """The result of reading stack files. `swarm_only`, `occasional`, `notes` and `encrypted` are as in `Report`.
 
     files: the names of all files that it was read from.
     """
@@ -52,9 +53,14 @@ class Stack:
     project: Section = field(repr=False, compare=False)
     swarm_only: frozenset[Fault] = frozenset()
     occasional: Mapping[Fault, str] = field(default_factory=dict)
+    notes: frozenset[Fault] = field(default=frozenset(), kw_only=True)
     builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
     files: frozenset[str] = field(default=frozenset(), compare=False)
+
+    def severity(self, warning: Fault) -> Severity:
+        """The weight with which a command prints one of the warnings."""
+        return Severity.NOTE if warning in self.notes else Severity.WARNING
 
     def is_general(self, warning: Fault) -> bool:
         """Whether a warning applies to every deploy on every cluster."""
@@ -160,6 +166,7 @@ def read_stack(
         report.occasional,
         report.encrypted,
         sources.names(),
+        notes=frozenset(report.notes),
         builds=tuple(built),
     )
 

@@ -75,6 +75,7 @@ class Report:
     defaults: as in `Host`.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
+    notes: the warnings that ask for no action, which commands print as notes.
     encrypted: the values that no message may quote.
     """
 
@@ -99,6 +100,7 @@ class Report:
         self._errors: dict[Fault, None] = {}
         self._warnings: dict[Fault, None] = {}
         self.swarm_only: set[Fault] = set()
+        self.notes: set[Fault] = set()
         self._used: Counter[Limit] = Counter()
         self._suggestion_work = 0
 
@@ -121,6 +123,11 @@ class Report:
     def warn(self, place: Place, message: str) -> None:
         """Record a warning."""
         self._warnings[self._fault(place, message)] = None
+
+    def note(self, place: Place, message: str) -> None:
+        """Record a warning that asks for no action."""
+        self.warn(place, message)
+        self.notes.add(self._fault(place, message))
 
     def _fault(self, place: Place, message: str) -> Fault:
         return self.encrypted.removed_from(place.fault(message))

@@ -9,7 +9,7 @@ from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, OlderServerError, StackServer
 from skep.cli.output import INDENT, plain, remark_line
-from skep.model.remarks import Remark, as_notes, as_warnings
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
@@ -149,7 +149,7 @@ def _obstacles(error: CommandError) -> list[str]:
 def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec]) -> list[Remark]:
     """The remarks about a stack that need no server. `specs` are the stacks that are deployed with it."""
     return [
-        *as_warnings(map(str, stack.stack.warnings)),
+        *(Remark(str(warning), stack.stack.severity(warning)) for warning in stack.stack.warnings),
         *warnings_among(stack.spec, specs),
         *lan_notes(stack.spec.contents.services),
         *port_remarks(stack.spec),
