@@ -65,6 +65,13 @@ def test_only_a_written_restart_ends_restarts(lines: tuple[str, ...], policy: ob
     assert messages(stack) == []
 
 
+@pytest.mark.parametrize("own", ["database: postgres", "domain: shop.example.org, port: 80"])
+def test_a_server_is_not_suspected_of_running_once(own: str) -> None:
+    text = web("command: serve", "volumes: ['data:/var/lib/postgresql/data']", f"x-skep: {{{own}}}")
+    stack = read(text + DATA + "x-skep: {compose: true, backup: offsite}\n")
+    assert "run once" not in " ".join(messages(stack))
+
+
 def test_a_service_that_may_be_meant_to_run_once_is_named() -> None:
     [message] = messages(read(web("command: migrate") + KEY))
     assert message.endswith('(web); if one should run once, give it `restart: "no"`')

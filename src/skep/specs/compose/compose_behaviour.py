@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 from skep.model.errors import shortened
 from skep.specs.compose.report import QUOTED_MAX, Report
-from skep.specs.compose.shapes import Section
+from skep.specs.compose.shapes import EXTENSION, Section
 
 HOST_NAMES = "host_names"
 """The key under which a service's section lists its further names on all of its networks."""
@@ -45,7 +45,8 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
     """Name the services that may count on Compose's default, which never restarts a container.
 
     Most services of most stack files have no restart policy and never exit. So without --compose this takes a hint:
-    a command of the service's own, a `restart` on another service, or the file's name.
+    a command of the service's own, a `restart` on another service, or the file's name. A service with a `database`
+    or a `domain` is meant to keep running.
     """
     services = project.section("services")
     if report.as_compose and not report.has_compose_key:
@@ -57,6 +58,7 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         name
         for name, service in services.items()
         if name not in awaited and service.keys().isdisjoint({"restart", "deploy"})
+        if service.section(EXTENSION).keys().isdisjoint({"database", "domain"})
         if has_restart
         or service.keys() & {"command", "entrypoint"}
         or ("compose" in posixpath.basename(service.place.file) and not is_installed)
