@@ -10,11 +10,12 @@ from skep.planner.backups.database_upgrades import cannot_read
     [
         ("postgres:16.2", "postgres:17 postgres:15-alpine postgres", "postgres:16.9 postgres@sha256:1 app:17"),
         ("postgres:16", "pgvector/pgvector:0.8.1-pg17", "postgis/postgis:16-3.5 pgautoupgrade/pgautoupgrade:17"),
+        ("postgres:17", "postgres:trixie postgres:alpine3.22", "postgres:17-trixie postgres:alpine3.20"),
         ("postgres:18", "postgres:17", "postgres:latest"),
         ("postgres:latest", "", "postgres:17"),
         ("mariadb:11.4", "mariadb:10.11 mariadb:10", "mariadb:11 mariadb:11.8 mariadb:12 mariadb:lts"),
-        ("mysql:5.7", "mysql:8.4 mysql:9", "mysql:8.0 mysql:8 mariadb:10.11"),
-        ("mysql:8.4", "mysql:8.0", "mysql:9.1"),
+        ("mysql:5.7", "mysql:8.4 mysql:9 mysql:8 mysql", "mysql:8.0 mysql:8@sha256:1 mariadb:10.11"),
+        ("mysql:8.4", "mysql:8.0", "mysql:9.1 mysql:8 mysql:lts"),
         ("mongo:6.0", "mongo:8 mongo:4.4", "mongo:7.0.14"),
     ],
 )

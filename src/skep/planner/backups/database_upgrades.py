@@ -24,9 +24,11 @@ _STEPS: Mapping[Server, tuple[_Version, ...]] = {
 }
 """The versions that an upgrade must not skip."""
 
-_NEWEST_TAGS = ("latest", "alpine")
-_NEWEST_POSTGRES_MIN = (18,)
-"""Those tags have had at least this version since September 2025."""
+_MOVING_TAGS: Mapping[Server, tuple[re.Pattern[str], _Version]] = {
+    "postgres": (re.compile(r"latest|alpine(3\.2[1-9])?|bookworm|trixie"), (18,)),
+    "mysql": (re.compile(r"latest|lts|oracle|8(-oracle)?"), (8, 4)),
+}
+"""Tags that do not tell their major version, and the least one that they have had since September 2025."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,13 +68,21 @@ def cannot_read(reader: str, writer: str) -> bool:
     if not server or server != server_in(writer) or is_build(reader) or is_build(writer):
         return False
     old = _version(writer)
-    new = _version(reader)
-    if _is_before(new, old):
+    if _is_before(_version(reader), old):
         return True
+    new = _least_version(reader)
     if server == "postgres":
-        is_newest = tag_of(reader) in _NEWEST_TAGS and "@" not in reader
-        return _is_before(old, _NEWEST_POSTGRES_MIN if is_newest else new)
+        return _is_before(old, new)
     return any(_is_before(old, step) and _is_before(step, new) for step in _STEPS.get(server, ()))
+
+
+def _least_version(image: str) -> _Version:
+    """The oldest version that a pull of the image can give today."""
+    if (moving := _MOVING_TAGS.get(server_in(image))) and "@" not in image:
+        tags, version = moving
+        if tags.fullmatch(tag_of(image)):
+            return version
+    return _version(image)
 
 
 def _version(image: str) -> _Version:
