@@ -46,9 +46,10 @@ def documented_reasons() -> set[str]:
 
 
 def test_every_reason_has_a_rule() -> None:
-    """Two reasons only ever accompany another one."""
+    """Some reasons only ever accompany another one."""
     reasons = documented_reasons() | set(NoteKind)
-    assert reasons - RULES.keys() - SIDE_RULES.keys() == {"MinimumReplicasUnavailable", "BackingOff"}
+    accompanying = {"MinimumReplicasUnavailable", "BackingOff", "CheckFailing", "SpecRestored"}
+    assert reasons - RULES.keys() - SIDE_RULES.keys() == accompanying
 
 
 @pytest.mark.parametrize(

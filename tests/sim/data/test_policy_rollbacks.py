@@ -49,7 +49,8 @@ async def test_manual_rollbacks_of_a_stack_keep_the_policy(shop: BackedUp):
     shop.db["image"] = "web:2"
     shop.set_policy(keep={"last": 30})
     await shop.deploy()
-    assert (await roll_back(shop, SHOP, 2), await in_force(shop)) == ([KEPT], ("web:1", "last 30"))
+    assert await roll_back(shop, SHOP, 2) == ["warning: this brings back generation 2", KEPT]
+    assert await in_force(shop) == ("web:1", "last 30")
     assert (await roll_back(shop, SHOP), await in_force(shop)) == ([], ("web:2", "last 30"))
 
 
