@@ -51,7 +51,8 @@ async def test_manual_rollbacks_of_a_stack_keep_the_policy(shop: BackedUp):
     await shop.deploy()
     assert await roll_back(shop, SHOP, 2) == ["warning: this brings back generation 2", KEPT]
     assert await in_force(shop) == ("web:1", "last 30")
-    assert (await roll_back(shop, SHOP), await in_force(shop)) == ([], ("web:2", "last 30"))
+    assert await roll_back(shop, SHOP) == ["warning: this brings back generation 4"]
+    assert await in_force(shop) == ("web:2", "last 30")
 
 
 @with_repository
