@@ -35,7 +35,7 @@ def warn_of_ignored(service: Section, report: Report) -> None:
 
 
 def _is_sent(report: Report) -> bool:
-    return report.has_compose_key and report.defaults.sends_security_options
+    return report.compose_defaults.sends_security_options
 
 
 def _fields_of(option: str, labels: JsonObject) -> JsonObject:
