@@ -13,7 +13,7 @@ from tests.engines.newer import BUILD_WITHIN_S, RELEASE
 REPOSITORY = "/srv/apt"
 """Where the server expects the repository."""
 INSTALLED = "openssh-server,sudo,iproute2,procps,systemd-standalone-sysusers"
-OFFERED = "docker.io docker-cli python3 systemd systemd-sysv dbus git ca-certificates"
+OFFERED = "docker.io docker-cli python3 systemd systemd-sysv dbus git ca-certificates nftables ufw"
 """With their dependencies. apt passes over the packages that they only recommend."""
 
 # Runs in the repository's folder, with the server's apt settings. The packages are stored uncompressed, to install

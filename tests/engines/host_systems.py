@@ -128,7 +128,7 @@ exec env -i container=docker /lib/systemd/systemd SYSTEMD_CGROUP_ENABLE_LEGACY_F
 
 WITH_SYSTEMD = System(
     image="skep/ssh-host:systemd",
-    install=f"{INSTALL_DOCKER} {_SYSTEMD} python3{_CONFINE_SYSTEMD}",
+    install=f"{INSTALL_DOCKER} {_SYSTEMD} python3 nftables{_CONFINE_SYSTEMD}",
     options=(
         *(f"--cap-add={name}" for name in ("SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE", "IPC_LOCK", "SYS_NICE")),
         *(f"--security-opt={name}=unconfined" for name in ("seccomp", "apparmor")),
@@ -138,7 +138,7 @@ WITH_SYSTEMD = System(
     ),
     boot=_BOOT_SYSTEMD,
 )
-"""With Docker and Python, and Debian's own units."""
+"""With Docker, Python and nftables, and Debian's own units."""
 
 BARE_SYSTEMD = replace(WITH_SYSTEMD, image="skep/ssh-host:bare", install=f"{_INSTALL} {_SYSTEMD}{_CONFINE_SYSTEMD}")
-"""Without Docker and Python. apt offers both."""
+"""Without Docker, Python and nftables. apt offers them."""
