@@ -129,9 +129,9 @@ class Laptop:
 
 
 @contextmanager
-def laptop(engine: HostEngine, disk_size: str = "4g") -> Iterator[Laptop]:
+def laptop(engine: HostEngine, disk_size: str = "4g", *, has_ipv6: bool = False) -> Iterator[Laptop]:
     """A laptop in a network without hosts yet. The servers' logs are printed at the end."""
-    with ssh_hosts(engine, disk_size) as network:
+    with ssh_hosts(engine, disk_size, has_ipv6=has_ipv6) as network:
         computer = Laptop(network, {"SKEP_WHEELS": str(wheels())})
         try:
             yield computer

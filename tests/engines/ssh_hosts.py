@@ -48,6 +48,12 @@ class SshHost:
         return f"{self.network.name}-{self.name}"
 
     @property
+    def ipv6_address(self) -> str:
+        """Only in a network with IPv6. It may change at a boot."""
+        template = "{{range .NetworkSettings.Networks}}{{.GlobalIPv6Address}}{{end}}"
+        return self.network.engine.docker("inspect", f"--format={template}", self.container)
+
+    @property
     def host_key(self) -> str:
         """The public key, as `ssh-ed25519 AAAA…`."""
         return (self._seed / f"{_HOST_KEY}.pub").read_text().strip()
@@ -260,7 +266,7 @@ class SshHosts:
 
 
 @contextlib.contextmanager
-def ssh_hosts(engine: HostEngine, disk_size: str = "") -> Iterator[SshHosts]:
+def ssh_hosts(engine: HostEngine, disk_size: str = "", *, has_ipv6: bool = False) -> Iterator[SshHosts]:
     """A network without hosts yet. Its registry has the examples' image. The hosts are removed at the end.
 
     With a `disk_size` such as 4g, each host keeps Docker's data in memory, and so never sees how full this machine is.
@@ -269,7 +275,8 @@ def ssh_hosts(engine: HostEngine, disk_size: str = "") -> Iterator[SshHosts]:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ssh-", dir=engine.folder)))
         stack.callback(unmount_below, folder)
         subnet = next(_SUBNETS)
-        engine.docker("network", "create", f"--subnet={subnet}.0/24", folder.name)
+        ipv6 = ("--ipv6", f"--subnet=fd00:{subnet.replace('.', ':')}::/64") if has_ipv6 else ()
+        engine.docker("network", "create", f"--subnet={subnet}.0/24", *ipv6, folder.name)
         stack.callback(_remove_network, engine, folder.name)
         registry = stack.enter_context(hub.hub(engine, f"{subnet}.1", folder / "hub"))
         registry.publish(_example_image(engine))
