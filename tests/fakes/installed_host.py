@@ -24,6 +24,7 @@ from skep.model.installation import (
     why_not_up,
 )
 from skep.model.leadership import LeaderView
+from skep.model.swarm_links import SwarmLink
 from skep.settings.installed import AGE_KEY_FILE
 
 _NUMBERS = itertools.count(1)
@@ -72,6 +73,7 @@ class FakeHost:
         self.in_the_way = HostObstacles()
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
+        self.links: frozenset[SwarmLink] = frozenset()
         self.images: dict[str, str] = {}
         self.checked_ids: set[str] = set()
 
@@ -326,3 +328,7 @@ class FakeHost:
             if swarm.has_quorum or swarm.membership is not Membership.MANAGER:
                 raise RefusedError(f"{self.address}: it is not a manager without a quorum")
             self.change(swarm=replace(swarm, managers=(self.address,), has_quorum=True, stores=("skep",)))
+
+    async def swarm_links(self) -> frozenset[SwarmLink]:
+        async with self._operation("swarm_links", needs_lock=False):
+            return self.links

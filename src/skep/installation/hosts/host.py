@@ -8,6 +8,7 @@ from typing import Protocol
 from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp
 from skep.model.leadership import LeaderView
+from skep.model.swarm_links import SwarmLink
 
 UP_S = 120.0
 """The time for a server to come up. A Swarm's election and skep's own take up to 35 s together."""
@@ -149,3 +150,6 @@ class Host(Protocol):
         Restarts Docker if that has lost its overlay networks.
         Raises RefusedError unless it is a manager without a quorum.
         """
+
+    async def swarm_links(self) -> frozenset[SwarmLink]:
+        """Try its links to the other nodes, and return those that work. This changes nothing, and needs no lock."""

@@ -18,11 +18,13 @@ import msgspec
 from skep.installation.hosts import facts, scripts, server_access
 from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host
+from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
 from skep.model.leadership import LeaderView
+from skep.model.swarm_links import SwarmLink
 from skep.specs.endpoints import SshTarget
 from skep.system.files import write_atomically
 from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, as_root
@@ -350,6 +352,9 @@ class SshHost:
 
     async def recover_swarm(self, why: str) -> None:
         await self._change("recover the Swarm", scripts.RECOVER_SWARM, why=why)
+
+    async def swarm_links(self) -> frozenset[SwarmLink]:
+        return read_links(self.address, await self._run("try its links to the other nodes", PROBE_LINKS))
 
 
 def _variables(setup: Setup) -> dict[str, str]:
