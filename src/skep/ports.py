@@ -37,6 +37,7 @@ from skep.model.engine import (
     Volume,
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.firewall import FirewallTable
 from skep.model.freezes import FreezeOrder, FreezeReport
 from skep.model.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
 from skep.model.json import JsonObject, RawJson
@@ -418,6 +419,9 @@ class HostControl(Protocol):
     async def boot(self, endpoint: str) -> HostBoot: ...
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         """Read apt's package lists as they are, without updating them."""
+
+    async def firewall(self, endpoint: str) -> FirewallTable | None:
+        """Read the live table of skep's firewall. None if the host has none."""
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         """Connect to TCP ports of another host. Without an `endpoint`, this server connects, unless it is that host."""

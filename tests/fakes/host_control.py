@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import RejectedError, UnavailableError
+from skep.model.firewall import FirewallTable
 from skep.model.freezes import FreezeReport
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
@@ -41,6 +42,7 @@ class System:
     outcome: Outcome = field(default_factory=Outcome)
     versions: EngineVersions = field(default_factory=lambda: EngineVersions("26.1.5", "26.1.5"))
     ports: dict[int, PortReply] = field(default_factory=dict)
+    firewall: FirewallTable | None = None
     has_sudo: bool = True
     reboot_error: str = ""
     shutdown_s: float = 2.0
@@ -92,6 +94,9 @@ class FakeHostControl(FakeLogins):
 
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         return (await self._log_in(endpoint))[1].versions
+
+    async def firewall(self, endpoint: str) -> FirewallTable | None:
+        return (await self._log_in(endpoint))[1].firewall
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         if endpoint:

@@ -10,6 +10,7 @@ from typing import Any
 
 from skep.installation.hosts.host import UP_S
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
+from skep.model.firewall import FirewallTable, HostFirewall
 from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import (
     Database,
@@ -70,6 +71,7 @@ class FakeHost:
         self._network, self.state = network, state
         self.is_dead, self.holder = False, ""
         self.only_client = ""
+        self.firewall_error = ""
         self.in_the_way = HostObstacles()
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
@@ -121,7 +123,7 @@ class FakeHost:
     def has_lock(self) -> bool:
         return bool(self.holder) and not self.is_dead
 
-    async def examine(self) -> HostState:
+    async def examine(self, peers: Collection[str] = ()) -> HostState:
         async with self._operation("examine", needs_lock=False):
             state = replace(self.state, view=self._view())
             if state.database is Database.OPEN and not (state.setup or state.foreign):
@@ -173,6 +175,24 @@ class FakeHost:
         if other.only_client not in ("", self.address):
             return False
         return not other.is_dead and other.state.login in self.state.logins and key in other.state.authorized
+
+    async def try_firewall(self, table: FirewallTable) -> None:
+        async with self._operation("try_firewall"):
+            self._require(not self.firewall_error, self.firewall_error)
+            self.change(firewall=replace(self.state.firewall, live=replace(table, senders={})))
+
+    async def keep_firewall(self, table: FirewallTable) -> None:
+        async with self._operation("keep_firewall"):
+            self._require(not self.firewall_error, self.firewall_error)
+            self.change(firewall=HostFirewall(replace(table, senders={}), table, loads_at_boot=True, has_files=True))
+
+    async def remove_firewall(self) -> None:
+        async with self._operation("remove_firewall"):
+            self.change(firewall=HostFirewall())
+
+    def admits(self, address: str) -> bool:
+        table = self.state.firewall.live
+        return table is None or not table.lacking([address])
 
     async def install_python(self) -> None:
         async with self._operation("install_python"):
@@ -300,7 +320,7 @@ class FakeHost:
     async def remove(self) -> None:
         async with self._operation("remove"):
             self._remove_server()
-            self.change(stamp=None, authorized=frozenset(), is_moving=False)
+            self.change(stamp=None, authorized=frozenset(), is_moving=False, firewall=HostFirewall())
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         async with self._operation("image_ids", needs_lock=False):

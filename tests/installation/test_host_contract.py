@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
+from skep.model.firewall import FirewallTable, HostFirewall, merged
 from skep.model.installation import Database, ManagerKey, Membership, Stamp, SwarmState
 from tests.engines.host_systems import BARE_SYSTEMD
 from tests.installation.host_beds import EXITING, FIRST, INVALID, KEYED, SECOND, SHARED, FakeBed, RealBed, real_bed
@@ -56,6 +57,22 @@ async def test_a_bare_host_is_locked_gets_keys_and_loses_them(bed: Bed) -> None:
     bed.cut_power()
     with pytest.raises(UnavailableError, match=host.address):
         await host.examine()
+
+
+async def test_a_firewall_is_tried_kept_and_removed(bed: Bed) -> None:
+    host = bed.host
+    wide = FirewallTable(merged(("192.0.2.11", "192.0.2.12", "10.1.0.0/24", "2001:db8::1")), (2377, 7946), (4789,))
+    narrow = replace(wide, sources=merged(["192.0.2.11"]))
+    async with host.lock("ann"):
+        await host.remove_firewall()
+        await host.try_firewall(wide)
+        assert (await host.examine()).firewall == HostFirewall(live=wide)
+        for remove in (host.remove_firewall, host.remove):
+            await host.keep_firewall(wide)
+            await host.try_firewall(narrow)
+            assert (await host.examine()).firewall == HostFirewall(narrow, wide, loads_at_boot=True, has_files=True)
+            await remove()
+            assert (await host.examine()).firewall == HostFirewall()
 
 
 async def log_in_as_a_server(bed: Bed) -> None:

@@ -5,8 +5,10 @@ import hashlib
 from collections.abc import Callable
 
 from skep.installation.folder import Folder
+from skep.installation.hosts.host import on_each_host
+from skep.installation.machines import created_groups
 from skep.installation.server_settings import FolderSettings
-from skep.installation.steps import POLL_S, StepRunner, logins_to_record, on_each_host
+from skep.installation.steps import POLL_S, StepRunner, logins_to_record
 from skep.installation.surroundings import BuildPlan, LackingBuildsError, Preview, Surroundings
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
@@ -38,7 +40,10 @@ class Installer:
         self._is_dry = is_dry
         self._listed = folder.hosts()
         self._wanted = self._read_wanted()
-        self._visit = HostVisit(folder, outside.connect, outside.holder, locks=not is_dry, on_locked=self._begin_login)
+        peers = (*self._wanted.listed, *folder.marker.hosts) if settings.firewall.is_on else ()
+        self._visit = HostVisit(
+            folder, outside.connect, outside.holder, locks=not is_dry, on_locked=self._begin_login, peers=set(peers)
+        )
         self._targets = self._visit.targets
         self._states = self._visit.states
 
@@ -82,6 +87,8 @@ class Installer:
             settings=settings.names,
             store_key_sha256=hashlib.sha256(settings.files[KEY_FILE]).hexdigest(),
             source=settings.source,
+            firewall=settings.firewall,
+            created_groups=created_groups(self._folder.machines()),
         )
 
     # --- The hosts

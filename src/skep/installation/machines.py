@@ -61,6 +61,12 @@ def read_hosts(file: SourceFile, name: str) -> tuple[FolderHost, ...]:
     return tuple(sorted(hosts, key=lambda host: host.role is not Role.MANAGER))
 
 
+def created_groups(file: SourceFile) -> tuple[str, ...]:
+    """The groups whose machines skep creates, so that the folder lacks their addresses."""
+    specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
+    return tuple(spec.id for spec in specs if isinstance(spec, GroupSpec) and spec.instance.plugin != HOSTS_PLUGIN)
+
+
 def unused_logins(file: SourceFile) -> Iterator[Fault]:
     """A warning for each entry of `Hosts` whose address its group does not list."""
     for parsed in parse.read([file], Kind.GROUP)[0]:

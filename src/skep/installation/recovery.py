@@ -3,7 +3,7 @@
 It works over the user's own SSH logins, because no server leads without a quorum.
 """
 
-from skep.installation.steps import on_each_host
+from skep.installation.hosts.host import on_each_host
 from skep.installation.surroundings import Console
 from skep.installation.visit import HostVisit
 from skep.model.errors import RejectedError, SkepError

@@ -39,6 +39,9 @@ _MACHINES = """\
 _SETTINGS = """\
 # The settings of skep's servers. After a change, run `skep install`.
 
+# Closes the cluster's own ports to all but its hosts. SSH and published ports stay open.
+firewall = true
+
 # A port for colleagues without an SSH login. `skep certs ca` and `skep certs client NAME` create their certificates.
 # tls_listen = ":2476"
 

@@ -23,9 +23,11 @@ from cryptography.x509 import load_pem_x509_certificates
 from skep.certificates.ca import NAME_MAX, Pair
 from skep.docker.registry_auth import DOCKER_HUB, login_in
 from skep.installation.certificates import CERTS, InstalledCertificates, has_ca, revoked_names, revoked_text
+from skep.installation.firewall_settings import take_firewall
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
+from skep.model.firewall import PEER_PORT, FirewallOptions
 from skep.model.folder import STORE_KEY
 from skep.model.installed import names_in
 from skep.model.restic import Repository
@@ -33,7 +35,6 @@ from skep.model.s3_addresses import S3_FORM, lacks_bucket
 from skep.model.source import SourceOptions
 from skep.model.user_text import decode
 from skep.notify import apprise_process
-from skep.settings.definitions import PEER_PORT
 from skep.settings.installed import AGE_KEY_FILE, CONFIG_FILE, KEY_FILE, LOGINS_FILE, REVOKED_FILE, digest_of
 from skep.settings.load import TLS_FILES, check_document, read_document
 from skep.settings.receivers import read_receivers
@@ -90,6 +91,7 @@ class FolderSettings:
     id: str = ""
     builder: str = ""
     new_certificate: Pair | None = field(default=None, repr=False)
+    firewall: FirewallOptions = field(default_factory=FirewallOptions)
 
     @property
     def names(self) -> frozenset[str]:
@@ -172,6 +174,7 @@ class _Reader:
         document = self._document
         files = {KEY_FILE: self._store_key(), **self._logins()}
         builder = self._builder()
+        firewall = take_firewall(document, self._add_fault)
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
             self._check_cluster(name, table)
@@ -194,7 +197,16 @@ class _Reader:
         options = source.options if source else None
         marker = self._secrets.folder.marker
         return FolderSettings(
-            self._name, repositories, repository_secrets, document, files, options, marker.id, builder, new_certificate
+            self._name,
+            repositories,
+            repository_secrets,
+            document,
+            files,
+            options,
+            marker.id,
+            builder,
+            new_certificate,
+            firewall,
         )
 
     def _builder(self) -> str:

@@ -2,14 +2,15 @@
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from skep.installation.firewall import FirewallSteps
 from skep.installation.folder import Folder
-from skep.installation.hosts.host import Host
+from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Surroundings
@@ -28,17 +29,6 @@ PLACEMENT_POLLS = 45
 
 The leader takes a rebuilt host for healthy until the Swarm misses its node.
 """
-
-
-async def on_each_host(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
-    """Act on the hosts at once. A failure cuts no other host short, and RejectedError then lists all failures."""
-    results = await asyncio.gather(*map(act, hosts), return_exceptions=True)
-    errors = [result for result in results if result is not None]
-    for error in errors:
-        if not isinstance(error, SkepError):
-            raise error
-    if errors:
-        raise RejectedError("\n".join(map(str, errors)))
 
 
 def logins_to_record(marker: Marker, survey: InstallationSurvey, targets: Mapping[str, SshTarget]) -> dict[str, str]:
@@ -72,7 +62,11 @@ class StepRunner:
         self._report = self.outside.console.progress
 
     async def run(self) -> None:
+        firewall = FirewallSteps(self.survey, self.hosts, self.outside.console)
         as_a_whole = {
+            Act.OPEN_PORTS: firewall.open_ports,
+            Act.ADMIT: firewall.admit,
+            Act.TIGHTEN: firewall.tighten,
             Act.STAMP: self._stamp,
             Act.GRANT: self._grant,
             Act.JOIN: self._place,
@@ -96,7 +90,8 @@ class StepRunner:
             Act.MOVE: self._move,
             Act.VERIFY: self._verify,
         }
-        first_disruption = next((step for step in self.plan.steps if step.act in (*STARTS, Act.RETIRE)), None)
+        disruptions = (*STARTS, Act.RETIRE, Act.OPEN_PORTS)
+        first_disruption = next((step for step in self.plan.steps if step.act in disruptions), None)
         for step in self.plan.steps:
             if step is first_disruption and (servers := answering(self.survey)):
                 self.outside.leader.announce([self.targets[address] for address in servers])

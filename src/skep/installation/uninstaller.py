@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.steps import on_each_host
+from skep.installation.hosts.host import on_each_host
 from skep.installation.surroundings import Console
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
@@ -12,6 +12,7 @@ from skep.model.installation import HostState, Stamp, StoreKind
 from skep.planner.installation.refusals import about, old_folder_refusal, split_refusal
 from skep.planner.installation.steps import leads
 from skep.planner.installation.survey import addresses, named, store_of
+from skep.planner.installation.text import OPEN_PORTS
 from skep.specs.endpoints import SshTarget
 
 CONSEQUENCES = (
@@ -97,6 +98,8 @@ class Uninstaller:
             yield f"save skep's state on this computer, in {self.backup}" if self.backup else "save no backup"
             yield f"remove the server, with its key and secrets: {named(self._servers)}"
         yield f"remove the managers' keys: {named(self.visit.own)}"
+        if guarded := [host for host in self.visit.own if host.firewall.exists]:
+            yield f"{OPEN_PORTS}: {named(guarded)}"
         yield from (f"skip {about(address, why)}" for address, why in self.visit.silent.items())
 
     def _state_notes(self) -> Iterator[str]:

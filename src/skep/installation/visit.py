@@ -1,11 +1,10 @@
 """Finds, locks and examines the hosts of an installation, for one command."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import AsyncExitStack
 
 from skep.installation.folder import Folder
-from skep.installation.hosts.host import Host
-from skep.installation.steps import on_each_host
+from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.surroundings import Connect
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.installation import HostState
@@ -17,6 +16,7 @@ class HostVisit(AsyncExitStack):
 
     It keeps the logins and locks until its block ends. Each address of `targets` has a state or an error.
     `on_locked` gets the address of each host that has been locked, before that is examined.
+    `peers` are as in `Host.examine`.
     """
 
     def __init__(
@@ -27,6 +27,7 @@ class HostVisit(AsyncExitStack):
         *,
         locks: bool,
         on_locked: Callable[[str], None] = lambda address: None,
+        peers: Collection[str] = (),
     ) -> None:
         super().__init__()
         self.folder = folder
@@ -34,6 +35,7 @@ class HostVisit(AsyncExitStack):
         self._holder = holder
         self._locks = locks
         self._on_locked = on_locked
+        self._peers = peers
         self.targets: dict[str, SshTarget] = {}
         self.hosts: dict[str, Host] = {}
         self.states: dict[str, HostState] = {}
@@ -87,7 +89,7 @@ class HostVisit(AsyncExitStack):
             if locks:
                 await self.enter_async_context(self.hosts[address].lock(self._holder))
                 self._on_locked(address)
-            self.states[address] = await self.hosts[address].examine()
+            self.states[address] = await self.hosts[address].examine(self._peers)
         except (UnavailableError, RejectedError) as error:
             self.states.pop(address, None)
             self.errors[address] = error

@@ -37,6 +37,7 @@ class HostFacts:
     engine: None without Docker, without sudo, or if it does not respond. `engine_error` then says why.
     routes: the destinations and gateways of its routes.
     refused_settings: those of its Docker that a Swarm refuses, as far as the login may read them.
+    has_firewall: it has the unit of skep's firewall.
     """
 
     machine_id: str
@@ -51,6 +52,7 @@ class HostFacts:
     engine_error: str = ""
     routes: tuple[IPv4Network, ...] = ()
     refused_settings: tuple[str, ...] = ()
+    has_firewall: bool = False
 
     @property
     def ranges(self) -> tuple[IPv4Network, ...]:

@@ -1,9 +1,10 @@
 """The state of a host, as `skep install` finds it."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.firewall import HostFirewall, SwarmTraffic
 from skep.model.host_obstacles import HostPort
 from skep.model.leadership import LeaderView
 
@@ -173,6 +174,8 @@ class HostState:
     key: str = ""
     logins: frozenset[Login] = frozenset()
     authorized: frozenset[ManagerKey] = frozenset()
+    firewall: HostFirewall = field(default_factory=HostFirewall)
+    traffic: SwarmTraffic = field(default_factory=SwarmTraffic)
 
     @property
     def address(self) -> str:
@@ -210,18 +213,19 @@ def why_not_up(view: LeaderView | None) -> str:
 
 def logins_of(addresses: Collection[str], states: Collection[HostState]) -> frozenset[Login]:
     """The logins to these hosts. A host without a state keeps the one that the managers know."""
-    known = {login.address: login for state in _newest_last(states) for login in state.logins}
+    known = {login.address: login for state in newest_last(states) for login in state.logins}
     known |= {state.address: state.login for state in states}
     return frozenset(login for address, login in known.items() if address in addresses)
 
 
 def keys_of(managers: Collection[str], states: Collection[HostState]) -> frozenset[ManagerKey]:
     """The keys of these managers. A manager without a state keeps the one that the other managers accept."""
-    trusted = _newest_last(state for state in states if state.key)
+    trusted = newest_last(state for state in states if state.key)
     known = {key.address: key.key for state in trusted for key in sorted(state.authorized)}
     known |= {state.address: state.key for state in states}
     return frozenset(ManagerKey(address, key) for address, key in known.items() if key and address in managers)
 
 
-def _newest_last(states: Iterable[HostState]) -> list[HostState]:
+def newest_last(states: Iterable[HostState]) -> list[HostState]:
+    """The hosts in the order of the last install that has reached each."""
     return sorted(states, key=lambda state: state.stamp.serial if state.stamp else 0)

@@ -44,6 +44,7 @@ class ExpectedServers:
     `installingSinceSeconds`: the wall time at which a later install last announced itself, or 0.
     `setup`: the digests of the folder's machines.yaml and skep.toml, for the comparison with the source's commits.
     `defaults`: the name of the folder's defaults, which a commit must have too. Empty for the old ones.
+    `firewall`: that setting of the folder, or null if it has none.
     """
 
     build: str = ""
@@ -51,6 +52,7 @@ class ExpectedServers:
     installing_since_s: float = 0.0
     setup: Mapping[str, str] = field(default_factory=dict)
     defaults: str = ""
+    firewall: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)

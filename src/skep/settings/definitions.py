@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster, TlsFiles
+from skep.model.firewall import PEER_PORT
 from skep.model.installed import Installed
 from skep.model.restic import HELPER_IMAGE, Repository
 from skep.settings.source import SourceSettings
@@ -53,7 +54,6 @@ def _setting(name: str, default: Value, unit: str, reason: str, **bounds: Any) -
 
 
 DAY_S: Final = 86_400
-PEER_PORT: Final = 7538
 
 SETTINGS: Final[tuple[Setting, ...]] = (
     _setting(

@@ -14,10 +14,10 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
+from skep.model.firewall import PEER_PORT
 from skep.model.timetable import schedule_fault
 from skep.model.user_text import decode, space_hint
 from skep.settings.definitions import (
-    PEER_PORT,
     SETTINGS,
     SOCKET_PATH_MAX,
     ClusterTls,

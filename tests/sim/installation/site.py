@@ -16,9 +16,11 @@ from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Builder, Preview, Program, Surroundings
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
+from skep.model.firewall import FirewallOptions, SwarmTraffic, merged
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
 from skep.model.source import SourceOptions
 from skep.model.spec import WorkloadSpec
+from skep.model.swarm_links import Channel, SwarmLink
 from skep.planner.installation.survey import Consent
 from skep.settings.installed import AGE_KEY_FILE, KEY_FILE
 from skep.specs.endpoints import SshTarget
@@ -65,6 +67,7 @@ class Site:
     """Also implements Leader and Console.
 
     home: the place of the real store, which is an address or `swarm`. Empty before there is one.
+    nat: the address from which a host's packets arrive, unknown to that host.
     """
 
     def __init__(self) -> None:
@@ -81,6 +84,9 @@ class Site:
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
         self.is_rebuild, self.is_settled = False, True
         self.source: SourceOptions | None = None
+        self.firewall = FirewallOptions()
+        self.nat: dict[str, str] = {}
+        self.warnings: Sequence[str] = ()
         self.builder: Builder | None = None
         self.workloads: Sequence[WorkloadSpec] = ()
 
@@ -95,12 +101,16 @@ class Site:
         self.source = SourceOptions(url) if url else None
         return self
 
+    def guard(self, *allowed: str, is_on: bool | None = True) -> "Site":
+        self.firewall = FirewallOptions(is_on, allowed)
+        return self
+
     def install(self, *, kill_at: int | None = None, is_dry: bool = False, **consent: bool) -> bool:
         self.points, self.kill_at, self.output = [], kill_at, ""
         self.is_rebuild = False
         self.network.changes.clear()
         files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
-        settings = FolderSettings("prod", {}, {}, self.settings, files, self.source)
+        settings = FolderSettings("prod", {}, {}, self.settings, files, self.source, firewall=self.firewall)
         outside = Surroundings(
             self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder, self.workloads
         )
@@ -121,7 +131,8 @@ class Site:
             raise RefusedError("nothing was changed")
 
     def progress(self, address: str, text: str) -> None:
-        pass
+        if text.startswith("warning"):
+            self.warnings = (*self.warnings, text)
 
     def changed(self, *operations: str) -> Sequence[str]:
         """The hosts that these operations of the last install have changed, in order."""
@@ -139,6 +150,7 @@ class Site:
             del self.nodes[address]
         if not self.hosts[address].is_dead:
             self.hosts[address].change(has_docker=True, swarm=SwarmState(role, self.swarm_id * (address in self.nodes)))
+            self.hosts[address].change(traffic=replace(self.hosts[address].state.traffic, nodes=()))
         self.spread()
 
     def spread(self) -> None:
@@ -150,6 +162,12 @@ class Site:
             reads = host in voters and 2 * len(voters) > len(managers)
             stores = self.stores if reads else None
             host.change(swarm=replace(host.state.swarm, managers=managers, has_quorum=reads, stores=stores))
+            host.change(traffic=replace(host.state.traffic, nodes=tuple(self.nodes) if reads else ()))
+
+    def _probe(self, source: str) -> None:
+        peers = (self.hosts[address] for address in self.nodes if address != source)
+        reached = (peer for peer in peers if not peer.is_dead and peer.admits(self.nat.get(source, source)))
+        self.hosts[source].links = frozenset(SwarmLink(source, peer.address, Channel.OVERLAY) for peer in reached)
 
     def power(self, *addresses: str, on: bool) -> None:
         for address in addresses:
@@ -163,7 +181,7 @@ class Site:
     def lose_swarm(self) -> None:
         """All hosts leave by force, which makes the store obsolete."""
         for host in self.hosts.values():
-            host.change(swarm=SwarmState())
+            host.change(swarm=SwarmState(), traffic=SwarmTraffic())
         self.swarm_id, self.stores, self.nodes, self.applied, self.deployed = "", (), {}, {}, ""
         self.home = "obsolete"
 
@@ -174,9 +192,20 @@ class Site:
         if self.home == address and address and self.hosts[address].state.database is Database.CLOSED:
             self.home = "swarm"
         self._check_stores()
+        if operation == "swarm_links":
+            self._probe(address)
         self.points.append((address, operation, moment))
         if self.kill_at is not None and len(self.points) > self.kill_at:
             raise KilledError
+
+    def _check_firewalls(self, host: FakeHost) -> None:
+        """A host has its table before it joins. It and the nodes admit each other until it has left."""
+        if host.is_dead or not self.firewall.is_on:
+            return
+        assert host.state.swarm.id or host.state.firewall.live or host.firewall_error, f"{host.address} joins open"
+        for node in (self.hosts[address] for address in self.nodes if not self.hosts[address].is_dead):
+            assert node.admits(host.address), f"{node.address} shuts out {host.address}"
+            assert host.admits(node.address), f"{host.address} shuts out {node.address}"
 
     def _check_stores(self) -> None:
         served = {place for host in self.hosts.values() if (place := _store_of(host))}
@@ -239,6 +268,7 @@ class Site:
         if role is not MANAGER and host.state.swarm.membership is MANAGER and not host.is_dead:
             heirs = [self.hosts[other] for other in self.managers if other not in skipped]
             assert all(heir.served_store for heir in heirs), f"{address} leaves before the new servers run"
+        self._check_firewalls(host)
         self.place(address, role)
         self.point(address, "place", "after")
 
@@ -273,6 +303,10 @@ class Site:
             assert (state.stamp and state.stamp.serial) == (marker.serial if is_listed else None)
             assert {key.address for key in state.authorized} == set(self.managers if is_listed else ())
             assert state.has_source == (bool(self.source) and address in self.managers)
+            assert state.firewall.exists == bool(is_listed and self.firewall.is_on)
+            if table := state.firewall.live:
+                assert state.firewall.keeps(table)
+                assert table.sources == merged((*self.listed, *self.firewall.allowed))
             assert state.has_git or not state.has_source
             if address not in self.managers:
                 assert not (state.setup or state.key or state.builds or host.prepared)
@@ -289,6 +323,12 @@ def _store_of(host: FakeHost) -> str:
 
 def installed(managers: Sequence[str] = (A, B, C), workers: Sequence[str] = ()) -> Site:
     site = Site().list(managers, workers)
+    site.install()
+    return site
+
+
+def guarded(managers: Sequence[str] = (A, B, C), workers: Sequence[str] = ()) -> Site:
+    site = Site().list(managers, workers).guard()
     site.install()
     return site
 

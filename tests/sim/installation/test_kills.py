@@ -20,6 +20,7 @@ from tests.sim.installation.site import (
     KilledError,
     Site,
     formed_by_hand,
+    guarded,
     installed,
     with_source,
 )
@@ -104,6 +105,11 @@ SCENARIOS = {
     "a new Swarm of one": Scenario(lambda: without_swarm(installed([A])), A, NEW_SWARM, swarms=2),
     "a rebuild on other hosts": Scenario(lambda: wiped(installed()).list([A, D], [E]), consent=RESTORE, swarms=2),
     "a rebuild beside an old server": Scenario(lambda: without_swarm(installed([A])), A, RESTORE, swarms=2),
+    "a firewall from the start": Scenario(lambda: Site().list([A], [B]).guard(), A),
+    "a firewall is added with a host": Scenario(lambda: installed().list([A, B, C], [D]).guard()),
+    "a firewall is removed": Scenario(lambda: guarded().guard(is_on=False)),
+    "a manager behind a firewall is replaced": Scenario(lambda: guarded().list([A, B, D])),
+    "a rebuild with old firewalls": Scenario(lambda: without_swarm(guarded([A])).list([A], [E]), A, RESTORE, swarms=2),
 }
 each_scenario = pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 

@@ -125,8 +125,8 @@ def test_the_switch_needs_a_plan_that_names_the_restarts(team: Team) -> None:
 
 @pytest.mark.slow
 def test_the_doctor_suggests_the_switch_until_it_is_made(old: Team) -> None:
-    [suggestion] = old.admin.post("/v1/clusters/managers/doctor")["suggestions"]
+    [suggestion, *others] = old.admin.post("/v1/clusters/managers/doctor")["suggestions"]
     assert "skep install --new-defaults" in suggestion
     switch(old.admin)
     old.install()
-    assert old.admin.post("/v1/clusters/managers/doctor")["suggestions"] == []
+    assert old.admin.post("/v1/clusters/managers/doctor")["suggestions"] == others

@@ -28,12 +28,14 @@ class ServersBody(Body):
 
     `setup` has the digests of the folder's machines and settings. A source that has never synced waits for them.
     `defaults` is that key of the folder's installation.json. Without it, the recorded one stays.
+    `firewall` is that setting of the folder's skep.toml.
     """
 
     build: str
     settings: dict[str, str]
     setup: dict[str, str] = Field(default_factory=dict)
     defaults: DefaultsName = ""
+    firewall: bool | None = None
 
 
 class RepositoryBody(Body):
@@ -107,7 +109,9 @@ def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationF
     @router.post("/servers", response_model=response_schema(ExpectedServers), operation_id="expect_servers")
     async def expect(body: ServersBody) -> ExpectedServers:
         """Say which servers an install has left. This ends its announcement."""
-        servers = ExpectedServers(body.build, body.settings, setup=body.setup, defaults=body.defaults)
+        servers = ExpectedServers(
+            body.build, body.settings, setup=body.setup, defaults=body.defaults, firewall=body.firewall
+        )
         return await installed().record_install(servers)
 
     @router.post("/repositories/plan", response_model=list_schema(RepositoryDelivery), operation_id="plan_repositories")

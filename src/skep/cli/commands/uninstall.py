@@ -25,8 +25,9 @@ def uninstall(
 ) -> None:
     """Remove an installation's servers and keys from its hosts.
 
-    Backups, scheduled jobs and alerts end. The Swarm runs on, with its services and volumes. The command shows a plan,
-    asks, and first saves skep's state on this computer. It can be repeated. Exits 1 if a host was skipped.
+    Backups, scheduled jobs and alerts end. skep's firewall is removed. The Swarm runs on, with its services and
+    volumes. The command shows a plan, asks, and first saves skep's state on this computer. It can be repeated.
+    Exits 1 if a host was skipped.
 
     \b
     Examples:

@@ -193,7 +193,9 @@ class ApiLeader:
 
         def expect(setup: Mapping[str, str]) -> None:
             require_lock()
-            expect_servers(client, self.build, digests, setup, self.switch.defaults)
+            expect_servers(
+                client, self.build, digests, setup, self.switch.defaults, firewall=self.settings.firewall.is_on
+            )
 
         require_lock()
         failures: list[str] = []

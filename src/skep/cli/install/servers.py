@@ -25,16 +25,24 @@ def announce_install(client: Client) -> None:
 
 
 def expect_servers(
-    client: Client, build: str, digests: Mapping[str, str], setup: Mapping[str, str], defaults: Defaults
+    client: Client,
+    build: str,
+    digests: Mapping[str, str],
+    setup: Mapping[str, str],
+    defaults: Defaults,
+    *,
+    firewall: bool | None,
 ) -> None:
     """Record the build and the settings that the servers should run. Nothing is stored if they are unchanged.
 
     `digests` are those of the settings of all managers, by address. `setup` has the digests of the folder's
-    machines.yaml and skep.toml, or is empty. `defaults` are the folder's.
+    machines.yaml and skep.toml, or is empty. `defaults` and `firewall` are the folder's.
     """
-    body = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
+    body: dict[str, object] = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
     if defaults.name:
         body["defaults"] = defaults.name
+    if firewall is not None:
+        body["firewall"] = firewall
     next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
 
 

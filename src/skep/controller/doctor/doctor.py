@@ -13,12 +13,14 @@ from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.session import ProbeSession, gather_findings
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
+from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.gaps import Gap, GapKind
 from skep.model.spec import WorkloadSpec
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.domain_checks import domain_findings
+from skep.planner.doctor.firewall_checks import with_firewalls
 from skep.planner.doctor.lost_images import loss_of, pinned_images
 from skep.planner.doctor.mounts import mount_finding
 from skep.planner.doctor.network_checks import network_findings
@@ -38,8 +40,8 @@ class Doctor:
     """Runs checkups. UnavailableError and NotReadyError mean that no manager responds.
 
     `gaps` lists what would not come back after the loss of all hosts. A checkup shows those, but does not fail for
-    them. `workloads` lists the declared workloads of a cluster. Only an installed server has `suggestions`.
-    `login_for` returns a client's registry login for an image, or None for the login of skep's host.
+    them. `workloads` lists the declared workloads of a cluster. Only an installed server has `suggestions`, and reads
+    `firewalls`. `login_for` returns a client's registry login for an image, or None for the login of skep's host.
     """
 
     facts: NodeFacts
@@ -52,6 +54,7 @@ class Doctor:
     workloads: Callable[[str], Awaitable[Sequence[WorkloadSpec]]]
     login_for: Callable[[str], str | None]
     suggestions: Callable[[], Awaitable[tuple[str, ...]]] | None = None
+    firewalls: Callable[[Sequence[Node]], Awaitable[list[Finding]]] | None = None
 
     async def examine(self, cluster: str, *, lists_gaps: bool = True) -> Checkup:
         """Make every check. With a schedule, this updates the problems, unless the Swarm is forming.
@@ -74,6 +77,8 @@ class Doctor:
             ]
             found += await gather_findings(checks)
             found += (mount_finding(node, mounts) for node in nodes)
+            if self.firewalls:
+                found = with_firewalls(found, await self.firewalls(nodes))
             lasting = beside_maintenance(found, nodes)
             if not (was_forming or await self.forming.is_forming(cluster)):
                 await self.records.update(

@@ -42,6 +42,7 @@ class DoctorFeature(Feature):
             gaps.workloads,
             login_for,
             suggestions,
+            installation.firewalls.findings if installation else None,
         )
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)

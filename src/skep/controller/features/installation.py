@@ -5,6 +5,7 @@ from dataclasses import replace
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.sets import SetFeature
+from skep.controller.installation.firewalls import FIREWALLS, Firewalls
 from skep.controller.installation.rebuild import Rebuilds
 from skep.controller.installation.rebuild_gate import RebuildGate
 from skep.controller.installation.repositories import RepositoryDeliveries
@@ -17,7 +18,7 @@ from skep.store.documents import REBUILDS_PATH, SOURCES_PATH
 
 
 class InstallationFeature(Feature):
-    """The expected servers, the repositories' secrets and the rebuilds of an installation. `own` is this server."""
+    """The expected servers, firewalls, repositories' secrets and rebuilds of an installation. `own` is this server."""
 
     def __init__(self, core: Core, backups: BackupFeature, sets: SetFeature, own: Installed) -> None:
         world = core.world
@@ -27,6 +28,7 @@ class InstallationFeature(Feature):
         self._own = own
         self._access = core.repositories.access
         self.servers = InstalledServers(own, core.store, world.ask_server, monitor, core.maintenance_records, clock)
+        self.firewalls = Firewalls(own.name, self.servers, core.hosts.parts, world.host_control, monitor)
         self.repositories = RepositoryDeliveries(
             own.name,
             core.repositories,
@@ -68,10 +70,13 @@ class InstallationFeature(Feature):
         if is_dropped and (stored := await store.get(SOURCES_PATH + own.name)):
             await store.delete(stored.key, version=stored.version, term=store.term)
         before = await self.servers.expected()
-        return await self.servers.expect(replace(expected, defaults=expected.defaults or before.defaults))
+        recorded = await self.servers.expect(replace(expected, defaults=expected.defaults or before.defaults))
+        self.firewalls.alarm.ring()
+        return recorded
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._access.load()
 
     def start(self, supervisor: Supervisor) -> None:
         supervisor.repeat(SERVERS, self.servers.step, self.servers.alarm)
+        supervisor.repeat(FIREWALLS, self.firewalls.step, self.firewalls.alarm)

@@ -10,6 +10,7 @@ runs on the user's computer (`skep/installation/`), and asks the leader for all 
 - `rebuild_gate.py` holds each stack's deploy until its data is back, and starts those restores. So no service starts on
   an empty volume.
 - `servers.py` reports a manager whose server is missing, or differs from the installed one.
+- `firewalls.py` reports a host whose firewall is not loaded, or does not admit a node.
 
-The three subjects are independent. For rebuilds, read `rebuild.py` first; `planner/installation/rebuild.py` decides.
+The subjects are independent. For rebuilds, read `rebuild.py` first; `planner/installation/rebuild.py` decides.
 """

@@ -13,6 +13,7 @@ from skep.model.defaults import NEW_DEFAULTS, SWITCH_COMMAND
 from skep.model.installed import ExpectedServers, Installed, ServerReply
 from skep.model.maintenance import RoundState
 from skep.model.overview import Attention, NodeState, NodeSummary, ProblemView
+from skep.planner.doctor import firewall_checks
 from skep.planner.explain.installed_problems import is_installing, server_problem
 from skep.ports import Clock
 from skep.store.documents import EXPECTED_SERVERS_PATH
@@ -66,10 +67,15 @@ class InstalledServers:
     async def suggestions(self) -> tuple[str, ...]:
         """The doctor's suggestions for the installation, as its last complete install has left it."""
         expected = await self.expected()
-        if not expected.build or expected.defaults == NEW_DEFAULTS.name:
+        if not expected.build:
             return ()
-        advice = f"`{SWITCH_COMMAND}` shows what the new ones change, and asks before it switches"
-        return (f"{self._own.name} has the defaults from before skep {NEW_DEFAULTS.name}. {advice}.",)
+        suggestions = []
+        if expected.defaults != NEW_DEFAULTS.name:
+            advice = f"`{SWITCH_COMMAND}` shows what the new ones change, and asks before it switches"
+            suggestions.append(f"{self._own.name} has the defaults from before skep {NEW_DEFAULTS.name}. {advice}.")
+        if expected.firewall is None:
+            suggestions.append(firewall_checks.SUGGESTION)
+        return tuple(suggestions)
 
     async def step(self) -> float:
         """Ask the servers, and update their problems. Returns the wall time of the next look."""

@@ -13,9 +13,8 @@ from skep.installation.builds.bake import Bake, local_path
 from skep.installation.builds.leaks import leak_warnings
 from skep.installation.builds.origins import Origin, Source
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
-from skep.installation.hosts.host import Host
+from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.stack_files import read_records
-from skep.installation.steps import on_each_host
 from skep.installation.surroundings import BuildPlan, Console
 from skep.model.build_record import BuildRecord, encode_records, image_of
 from skep.model.durations import age_text, time_text

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from skep.installation.hosts.firewall import host_firewall, swarm_traffic
 from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
@@ -88,6 +89,8 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         key=bare_key(root["key"]),
         logins=_logins(root["logins"]),
         authorized=authorized_in(root["authorized"]),
+        firewall=host_firewall(root),
+        traffic=swarm_traffic(root),
     )
 
 

@@ -1,10 +1,13 @@
 """The interface through which an install examines and changes one host."""
 
-from collections.abc import Collection, Mapping, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
+from skep.model.errors import RejectedError, SkepError
+from skep.model.firewall import FirewallTable
 from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp
 from skep.model.leadership import LeaderView
@@ -37,8 +40,11 @@ class Host(Protocol):
     def has_lock(self) -> bool:
         """Whether the lock is still held. Works while the event loop is blocked."""
 
-    async def examine(self) -> HostState:
-        """Read the host's state. This changes nothing, and needs neither Python nor Docker."""
+    async def examine(self, peers: Collection[str] = ()) -> HostState:
+        """Read the host's state. This changes nothing, and needs neither Python nor Docker.
+
+        Its `traffic` is complete only with `peers`, the addresses of the installation's hosts.
+        """
 
     async def obstacles(self) -> HostObstacles:
         """Read the settings and the taken ports that may be in the way of a Swarm or a service."""
@@ -62,6 +68,17 @@ class Host(Protocol):
 
     async def login_rules(self, client: str) -> Sequence[str]:
         """The settings of its sshd that may refuse the login from this address, such as `AllowUsers ann@10.0.0.1`."""
+
+    # --- The firewall
+
+    async def try_firewall(self, table: FirewallTable) -> None:
+        """Replace the live table in one step, until the next boot. Installs nftables if `nft` is missing."""
+
+    async def keep_firewall(self, table: FirewallTable) -> None:
+        """Like `try_firewall`, but each boot loads the table too."""
+
+    async def remove_firewall(self) -> None:
+        """Remove the table, its file and its unit. nftables stays installed."""
 
     # --- The server
 
@@ -126,7 +143,7 @@ class Host(Protocol):
         """
 
     async def remove(self) -> None:
-        """Remove the server, the managers' keys and the stamp. Docker and the Swarm stay as they are."""
+        """Remove the server, the managers' keys, the firewall and the stamp. Docker and the Swarm stay as they are."""
 
     # --- Images, which need no lock
 
@@ -153,3 +170,14 @@ class Host(Protocol):
 
     async def swarm_links(self) -> frozenset[SwarmLink]:
         """Try its links to the other nodes, and return those that work. This changes nothing, and needs no lock."""
+
+
+async def on_each_host(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
+    """Act on the hosts at once. A failure cuts no other host short, and RejectedError then lists all failures."""
+    results = await asyncio.gather(*map(act, hosts), return_exceptions=True)
+    errors = [result for result in results if result is not None]
+    for error in errors:
+        if not isinstance(error, SkepError):
+            raise error
+    if errors:
+        raise RejectedError("\n".join(map(str, errors)))

@@ -214,6 +214,10 @@ for i in "${!words[@]}"; do
 done
 END
 }
+node_addresses() {
+    timeout 30 docker node inspect --format '{{.Status.Addr}} {{with .ManagerStatus}}{{.Addr}}{{end}}' \
+        $(timeout 30 docker node ls --quiet)
+}
 engine_facts() {
     root=
     if has_docker; then
@@ -221,8 +225,11 @@ engine_facts() {
         root=$(printf '%s\n' "$info" | grep -m1 ^/)
         tell engine printf %s "${info:-docker info did not respond}"
         case $info in *'"ControlAvailable":true'*) tell stores stores ;; esac
+        # Only a manager with a quorum counts the nodes.
+        case $info in *'"Nodes":'[1-9]*) [ -z "${peers-}" ] || tell nodes node_addresses ;; esac
     fi
     tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
+    tell node_state cat "${root:-/var/lib/docker}/swarm/docker-state.json"
 }
 host_facts() {
     tell architecture uname -m
@@ -369,7 +376,7 @@ sshd_setting AuthenticationMethods "$client" | grep -Ev '(^| )(any|publickey)( |
 
 # --- The program
 
-_PACKAGES = (
+PACKAGES = (
     docker_scripts.APT
     + r"""
 umask 022
@@ -383,10 +390,10 @@ add_packages() {
 """
 )
 
-INSTALL_PYTHON = _PACKAGES + "$python -IS -c 'import sqlite3, ssl, venv' 2>/dev/null || add_packages python3"
+INSTALL_PYTHON = PACKAGES + "$python -IS -c 'import sqlite3, ssl, venv' 2>/dev/null || add_packages python3"
 
 INSTALL_GIT = (
-    _PACKAGES
+    PACKAGES
     + r"""
 ! has_git || exit 0
 ! command -v apt-get || add_packages git $(command -v ssh >/dev/null || echo openssh-client)

@@ -15,12 +15,13 @@ from pathlib import Path
 
 import msgspec
 
-from skep.installation.hosts import facts, scripts, server_access
+from skep.installation.hosts import facts, firewall, scripts, server_access
 from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host
 from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
+from skep.model.firewall import FirewallTable
 from skep.model.host_obstacles import HostObstacles
 from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
 from skep.model.leadership import LeaderView
@@ -211,8 +212,8 @@ class SshHost:
             "its computer falls silent"
         )
 
-    async def examine(self) -> HostState:
-        output = await self._run("examine it", scripts.EXAMINE)
+    async def examine(self, peers: Collection[str] = ()) -> HostState:
+        output = await self._run("examine it", scripts.EXAMINE + firewall.EXAMINE, peers=" ".join(peers))
         try:
             root_facts = facts.encoded_facts(output)
             state = facts.host_state(self.address, await self._log_in(), root_facts)
@@ -250,6 +251,17 @@ class SshHost:
 
     async def login_rules(self, client: str) -> Sequence[str]:
         return (await self._run("read the settings of sshd", scripts.LOGIN_RULES, client=client)).splitlines()
+
+    # --- The firewall
+
+    async def try_firewall(self, table: FirewallTable) -> None:
+        await self._change("load the firewall", firewall.LOAD, rules=firewall.file_text(table))
+
+    async def keep_firewall(self, table: FirewallTable) -> None:
+        await self._change("load the firewall", firewall.LOAD + firewall.KEEP, rules=firewall.file_text(table))
+
+    async def remove_firewall(self) -> None:
+        await self._change("remove the firewall", firewall.REMOVE)
 
     # --- The server
 
@@ -334,7 +346,9 @@ class SshHost:
         await self._change("remove the server", scripts.REMOVE_SERVER)
 
     async def remove(self) -> None:
-        await self._change("remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + scripts.FORGET, lines="")
+        await self._change(
+            "remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + firewall.REMOVE + scripts.FORGET, lines=""
+        )
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         listed = facts.plain_facts(await self._run("list its images", scripts.LIST_IMAGES))

@@ -11,6 +11,7 @@ host's files are mounted read-only.
 These modules turn reports and listings into findings: `swarm_checks.py` (quorum, nodes, versions),
 `node_checks.py` (disks, clocks, certificates), `network_checks.py` (the hosts' own networks), `overlay.py`
 (packets between nodes), `subnets.py` (free addresses), `mounts.py` (files in anonymous volumes),
-`port_checks.py` (published ports) and `domain_checks.py` (proxies and domains).
+`port_checks.py` (published ports), `firewall_checks.py` (skep's firewall, which is read over SSH) and
+`domain_checks.py` (proxies and domains).
 `problems.py` turns the findings of scheduled checkups into problems. `lost_images.py` judges the registries' answers.
 """

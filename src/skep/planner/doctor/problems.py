@@ -13,17 +13,17 @@ from skep.planner.explain.object_problems import listing
 REASONS = {CheckResult.FAILED: "CheckupFailed", CheckResult.WARNING: "CheckupWarning"}
 INCOMPLETE = "CheckupIncomplete"
 
-_REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS)
+_REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS, Check.EXPOSURE)
 """Checks whose findings never become problems here.
 
-A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup.
+A node that is down or nearly full is a problem without a checkup. So is a covered volume, a refused backup, or a
+firewall that is not loaded.
 """
 
 _ADVISORY = (
     Check.IPVS,
     Check.MEMORY,
     Check.OVERLAP,
-    Check.EXPOSURE,
     Check.PORTS,
     Check.PROXIES,
     Check.DOMAINS,

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from skep.model.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
+from skep.planner.installation.firewall import early_tables, to_open, to_tighten
 from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, store_of
 
 
@@ -13,6 +14,8 @@ class Act(Enum):
 
     RESET = auto()
     STAMP = auto()
+    OPEN_PORTS = auto()
+    ADMIT = auto()
     GRANT = auto()
     UPLOAD = auto()
     INSTALL_GIT = auto()
@@ -31,6 +34,7 @@ class Act(Enum):
     RELEASE = auto()
     VERIFY = auto()
     REMOVE_SOURCE = auto()
+    TIGHTEN = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +102,7 @@ def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, m
     if has_leavers or any(step.act in STARTS for step in work):
         work += _step(Act.VERIFY, survey.managers, final_store)
     work += _step(Act.REMOVE_SOURCE, (host for host in survey.managers if host.has_source and not source), final_store)
+    work += _step(Act.TIGHTEN, to_tighten(survey, has_leavers=has_leavers), final_store)
     return InstallPlan(_prepared(survey, work, final_store, must_stamp=must_stamp), final_store, addresses(staying))
 
 
@@ -149,10 +154,13 @@ def leads(host: HostState) -> bool:
 def _prepared(
     survey: InstallationSurvey, work: Sequence[InstallStep], store: StoreKind, *, must_stamp: bool = False
 ) -> tuple[InstallStep, ...]:
-    """Put the stamp with the folder's serial, the SSH keys and the uploads before the work."""
+    """Put the stamp with the folder's serial, the wider firewalls, the SSH keys and the uploads before the work."""
     checked = {address for step in work if step.act is Act.CHECK for address in step.hosts}
     lacking = [host for host in survey.hosts if survey.wanted.build not in host.builds or host in survey.stranded]
+    admitting = early_tables(survey)
     steps = [
+        *_step(Act.OPEN_PORTS, to_open(survey), store),
+        *_step(Act.ADMIT, (host for host in survey.hosts if host.address in admitting), store),
         *_step(Act.GRANT, _locked_out(survey), store),
         *_step(Act.UPLOAD, (host for host in lacking if host.address in checked), store),
         *work,

@@ -3,9 +3,10 @@ are.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import permutations
 
+from skep.model.firewall import FirewallOptions
 from skep.model.host_platform import Platform
 from skep.model.installation import HostState, Membership, Setup, Stamp, StoreKind
 from skep.model.source import SourceOptions
@@ -36,6 +37,7 @@ class Wanted:
     need_docker: the hosts on which skep may not install it.
     digest: hashes the settings for an address, a kind of store and a controller name.
     settings: the names of the folder's settings, as in `ForeignSkep`.
+    created_groups: the groups whose machines skep creates.
     """
 
     stamp: Stamp
@@ -49,6 +51,8 @@ class Wanted:
     settings: frozenset[str]
     store_key_sha256: str
     source: SourceOptions | None = None
+    firewall: FirewallOptions = field(default_factory=FirewallOptions)
+    created_groups: tuple[str, ...] = ()
 
     @property
     def listed(self) -> tuple[str, ...]:

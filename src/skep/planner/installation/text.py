@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import groupby
 
 from skep.model.installation import HostState, Membership, why_not_up
+from skep.planner.installation.firewall import wanted_table, widened
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
 from skep.planner.installation.steps import Act, InstallPlan, InstallStep
 from skep.planner.installation.survey import InstallationSurvey, is_manager, named
@@ -12,6 +13,8 @@ NO_QUORUM = (
     "the Swarm has no quorum, so only keys and stopped servers are repaired. Bring its managers back. If they are gone "
     "for good, run `skep recover --from HOST`, and then `skep install`"
 )
+
+OPEN_PORTS = "remove the firewall, which opens the cluster's ports"
 
 _TEXTS = {
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
@@ -65,9 +68,30 @@ def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -
             dead = (address for address in survey.silent if address not in survey.wanted.listed)
             yield from ((address, "remove the dead node") for address in dead)
         return
-    for host in survey.hosts:
-        if host.address in step.hosts and (text := _TEXTS.get(step.act) or _server_change(survey, step, host)):
+    for host in (host for host in survey.hosts if host.address in step.hosts):
+        if text := _TEXTS.get(step.act) or _server_change(survey, step, host):
             yield host.address, text
+        if text := _firewall_change(survey, step, host):
+            yield host.address, text
+
+
+def _firewall_change(survey: InstallationSurvey, step: InstallStep, host: HostState) -> str:
+    """Word what a step does to a host's firewall, or return ""."""
+    is_on = survey.wanted.firewall.is_on
+    if step.act is Act.OPEN_PORTS:
+        return "remove the untested firewall of an interrupted install" if is_on else OPEN_PORTS
+    if step.act is Act.RELEASE and is_on and host.firewall.exists:
+        return "remove the firewall"
+    if step.act not in (Act.ADMIT, Act.TIGHTEN):
+        return ""
+    table = wanted_table(survey.wanted, survey.hosts)
+    admitted = ", ".join(("the cluster's hosts", *survey.wanted.firewall.allowed))
+    closes = f"close the ports {table.ports_text} to all but {admitted}"
+    joins = host.swarm.membership is Membership.NONE
+    if step.act is Act.ADMIT:
+        return closes if joins else f"widen the firewall to {admitted}"
+    change = f"narrow the firewall to {admitted}" if joins or widened(host, table) else closes
+    return f"{change}, and test the overlay"
 
 
 def _placement(survey: InstallationSurvey, host: HostState) -> str:
@@ -108,6 +132,7 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     if plan.hosts_of(Act.GRANT):
         yield "Managers get root on all hosts. Each makes its own SSH key, which works only from its address."
     yield from _source_notes(survey, plan)
+    yield from _firewall_notes(survey, plan)
     if not survey.founds and not survey.is_own:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:
@@ -123,6 +148,18 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     if dropped := dropped_settings(survey):
         yield f"Warning: skep.toml lacks these settings of the adopted server: {', '.join(dropped)}."
     yield from (f"Warning: {text}" for text in shortfalls(survey, plan))
+
+
+def _firewall_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
+    wanted = survey.wanted
+    if wanted.firewall.is_on and wanted.created_groups and not wanted.firewall.allowed:
+        yield (
+            f"Warning: the firewall keeps new machines of {', '.join(wanted.created_groups)} out of the Swarm. Add "
+            "their subnet to `firewall_allow` in skep.toml."
+        )
+    absent = [address for address in survey.silent if address in wanted.listed]
+    if absent and plan.hosts_of(Act.OPEN_PORTS, Act.ADMIT, Act.TIGHTEN):
+        yield f"The firewall of {', '.join(absent)} stays as it is. Run `skep install` again when a host returns."
 
 
 def _source_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:

@@ -106,6 +106,7 @@ def _facts(output: str, wall_s: float) -> HostFacts:
         installable=values["installable"] == "yes",
         has_docker=values["docker"] == "yes",
         refused_settings=tuple(values.get("refused", "").split()),
+        has_firewall=values.get("firewall") == "yes",
     )
 
 

@@ -1,5 +1,6 @@
 """The shell scripts that `instance-ssh` runs on a host. No text of a spec enters them."""
 
+from skep.model.firewall import FIREWALL_UNIT
 from skep.model.host_networks import LIST_ROUTES
 from skep.model.hosts import Install
 
@@ -38,6 +39,7 @@ EXAMINE = (
     COMMON
     + REFUSED_SETTINGS
     + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
+    + f"firewall_unit={FIREWALL_UNIT}\n"
     + """\
 yes_if() { if "$@"; then echo yes; else echo no; fi; }
 is_debian() { case " ${ID-} ${ID_LIKE-} " in *" debian "* | *" ubuntu "*) has apt-get ;; *) false ;; esac; }
@@ -56,6 +58,7 @@ echo "docker=$(yes_if has_docker)"
 echo "addresses=$(addresses | tr '\\n' ' ')"
 echo "routes=$(routes | tr '\\n' ';')"
 echo "refused=$(refused_settings | tr '\\n' ' ')"
+echo "firewall=$(yes_if test -e $firewall_unit)"
 echo "sudo=$(sudo_error | tr '\\n' ' ')"
 echo "time=$(date +%s)"
 """

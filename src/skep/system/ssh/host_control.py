@@ -12,9 +12,11 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing, suppress
 
 from skep.model.errors import RejectedError, UnavailableError, shortened
+from skep.model.firewall import FirewallTable
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
 from skep.specs.endpoints import ssh_target
+from skep.system.nftables import LIST_TABLE, read_table
 from skep.system.ssh.connections import Ssh
 
 COMMANDS = "/var/lib/skep-host/commands"
@@ -236,6 +238,9 @@ class SshHostControl:
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         lines = (await self._run(endpoint, "read the Engine's version", _VERSIONS)).splitlines()
         return EngineVersions(*(found[1] if found else "" for found in map(_VERSION.match, lines[:2])))
+
+    async def firewall(self, endpoint: str) -> FirewallTable | None:
+        return read_table(await self._run(endpoint, "read the firewall", f"{LIST_TABLE} || true"))
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         replies = dict.fromkeys(ports, PortReply.NONE)

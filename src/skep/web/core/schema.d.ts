@@ -330,6 +330,7 @@ export interface ExpectedServers {
   installingSinceSeconds: number;
   setup: Record<string, string>;
   defaults: string;
+  firewall: boolean | null;
 }
 
 export interface ExportView {
@@ -1009,6 +1010,7 @@ export interface ServersBody {
   settings: Record<string, string>;
   setup?: Record<string, string>;
   defaults?: "" | "0.6";
+  firewall?: boolean | null;
 }
 
 export interface ServiceChangeBody {

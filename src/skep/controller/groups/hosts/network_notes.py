@@ -38,7 +38,7 @@ async def overlap_notes(manager: Engine, added: Hosts) -> list[Remark]:
 
 
 def exposure_notes(hosts: Hosts, members: Collection[str]) -> Iterator[Remark]:
-    """Warn of hosts with public addresses. `members` are the addresses of all hosts and nodes of the cluster."""
-    if exposed := [address for address, facts in hosts.items() if public(facts.addresses)]:
+    """Warn of public hosts without skep's firewall. `members` are the addresses of the cluster's hosts and nodes."""
+    if exposed := [address for address, facts in hosts.items() if public(facts.addresses) and not facts.has_firewall]:
         advice = firewall_advice(public(address for facts in hosts.values() for address in facts.addresses), members)
         yield Remark.warning(f"on {listing(exposed)}, {EXPOSED}; {advice}")
