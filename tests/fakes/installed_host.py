@@ -72,6 +72,8 @@ class FakeHost:
         self.is_dead, self.holder = False, ""
         self.only_client = ""
         self.firewall_error = ""
+        self.routes: dict[str, str] = {}
+        """Its source address towards each peer, if that is not its usual one."""
         self.in_the_way = HostObstacles()
         self.prepared: dict[Setup, Mapping[str, bytes]] = {}
         self._adopted: ForeignSkep | None = None
@@ -125,7 +127,10 @@ class FakeHost:
 
     async def examine(self, peers: Collection[str] = ()) -> HostState:
         async with self._operation("examine", needs_lock=False):
-            state = replace(self.state, view=self._view())
+            saved = self.state.firewall.saved
+            asked = {*peers, *(saved.data_paths if saved else ())}
+            senders = (*self.state.traffic.senders, *(own for peer, own in self.routes.items() if peer in asked))
+            state = replace(self.state, view=self._view(), traffic=replace(self.state.traffic, senders=senders))
             if state.database is Database.OPEN and not (state.setup or state.foreign):
                 return replace(state, foreign=ForeignSkep("the state in /var/lib/skep"))
             return state

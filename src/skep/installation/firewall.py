@@ -8,7 +8,7 @@ from skep.installation.swarm_links import lost_links, working_links
 from skep.model.errors import RejectedError, SkepError
 from skep.model.firewall import FirewallTable
 from skep.model.installation import HostState
-from skep.planner.installation.firewall import early_tables, wanted_table, widened
+from skep.planner.installation.firewall import data_paths, early_tables, wanted_table, widened
 from skep.planner.installation.steps import InstallStep
 from skep.planner.installation.survey import InstallationSurvey, addresses
 
@@ -59,9 +59,10 @@ class FirewallSteps:
         """Examine the hosts again, since nodes have joined and left, and return the table for them."""
         wanted = self._survey.wanted
         listed = addresses(self._survey.listed)
+        peers = (*wanted.listed, *data_paths(self._survey.listed))
 
         async def examine(address: str) -> None:
-            self._states[address] = await self._hosts[address].examine(wanted.listed)
+            self._states[address] = await self._hosts[address].examine(peers)
 
         await on_each_host(listed, examine)
         states = [self._states[address] for address in listed]

@@ -16,6 +16,7 @@ from skep.model.host_obstacles import HostObstacles
 from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
+from skep.planner.installation.firewall import data_paths, lacks_routes
 from skep.planner.installation.obstacles import obstacle_refusals, port_claims
 from skep.planner.installation.refusals import refusals, running_site_refusal
 from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, plan_install
@@ -98,6 +99,9 @@ class Installer:
         await self._visit.add_listed()
         if self._may_visit_unlisted(self._survey()):
             await self._visit.add_unlisted()
+        hosts = self._survey().listed
+        if self._wanted.firewall.is_on and lacks_routes(hosts):
+            await self._visit.examine_again(data_paths(hosts))
         clock = asyncio.get_running_loop()
         deadline_s = clock.time() + SETTLE_S
         while not self._survey().is_settled and clock.time() < deadline_s:

@@ -51,7 +51,8 @@ class HostVisit(AsyncExitStack):
         logins = [login for state in self.states.values() if self._is_current(state) for login in state.logins]
         await self._add({login.address: SshTarget(login.address, login.user, login.port) for login in logins})
 
-    async def examine_again(self) -> None:
+    async def examine_again(self, more_peers: Collection[str] = ()) -> None:
+        self._peers = {*self._peers, *more_peers}
         await on_each_host(list(self.states), self._examine)
 
     @property

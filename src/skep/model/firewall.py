@@ -30,12 +30,14 @@ class FirewallTable:
 
     sources: subnets, as `merged` returns them.
     senders: the addresses from which each host sends, so that they are still known while that host is off.
+    data_paths: the hosts' separate data-path addresses. A host counts them among its peers, which saves a second look.
     """
 
     sources: tuple[str, ...]
     tcp_ports: tuple[int, ...] = ()
     udp_ports: tuple[int, ...] = ()
     senders: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
+    data_paths: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def ports_text(self) -> str:
@@ -76,12 +78,14 @@ class SwarmTraffic:
 
     senders: its Swarm and data-path addresses, and its source address towards each peer.
     nodes: the addresses of all nodes. Only a manager with a quorum knows them, and the overlays' `data_port`.
+    data_path: its separate address for the overlays, if it has one.
     """
 
     senders: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     manager_ports: frozenset[int] = frozenset()
     data_port: int | None = None
+    data_path: str = ""
 
 
 def merged(sources: Iterable[str]) -> tuple[str, ...]:

@@ -1,5 +1,6 @@
 """The firewall's steps of an install. `site.py` checks the tables at each join, and `test_kills.py` interrupts them."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -73,6 +74,29 @@ def test_the_swarms_real_ports_close_but_never_that_of_ssh() -> None:
     set_traffic(site, B, manager_ports=frozenset({22, 2400}), data_port=7789)
     site.guard().install()
     assert site.hosts[A].state.firewall.live.ports_text == "2377, 2400, 7538, 7789, 7946"
+
+
+def test_a_new_host_is_admitted_on_a_separate_data_path() -> None:
+    site = installed([A])
+    set_traffic(site, A, senders=("10.1.0.1",), data_path="10.1.0.1")
+    site.guard().install()
+    site.hosts[B].routes = {"10.1.0.1": "10.1.0.2"}
+    site.list([A], [B]).install()
+    assert site.hosts[A].admits("10.1.0.2")
+    assert not site.install()
+    assert site.points.count((B, "examine", "before")) == 1
+
+
+def test_groups_of_created_machines_need_a_subnet(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = guarded()
+    properties = {"Allocation": {"Size": 1}, "Instance": {"Plugin": "instance-cloud"}, "Flavor": {"Plugin": "any"}}
+    file = site.folder.machines()
+    groups = [*json.loads(file.text), {"ID": "cloud", "Properties": properties}]
+    monkeypatch.setattr(site.folder, "machines", lambda: replace(file, text=json.dumps(groups)))
+    site.install(is_dry=True)
+    assert "keeps new machines of cloud out of the Swarm" in site.output
+    site.guard("10.1.0.0/24").install(is_dry=True)
+    assert "Warning" not in site.output
 
 
 def test_a_host_that_is_off_stays_admitted_and_is_updated_later() -> None:

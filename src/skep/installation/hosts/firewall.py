@@ -43,7 +43,8 @@ if [ -e {_FILE} ] || [ -e {FIREWALL_UNIT} ]; then
     tell firewall_unit cat {FIREWALL_UNIT}
     tell firewall_enabled systemctl is-enabled skep-firewall.service
 fi
-routes() {{ for peer in $peers; do ip route get "$peer"; done; }}
+saved_peers() {{ sed -n '1s/.*"data_paths":\[\([^]]*\).*/\1/p' {_FILE} | tr '",' '  '; }}
+routes() {{ for peer in $peers $(saved_peers); do ip route get "$peer"; done; }}
 tell routes routes
 """
 """Continues `scripts.EXAMINE`. `$peers` are the addresses of the other hosts."""
@@ -111,12 +112,14 @@ def swarm_traffic(root: Mapping[str, str]) -> SwarmTraffic:
     """Read the Swarm's addresses and ports from the routes, the nodes, `docker info` and the node's state file."""
     docker = root["engine"] + root["node_state"]
     own = re.findall(r'"(?:NodeAddr|AdvertiseAddr|DataPathAddr)":"([^"]+)"', docker)
-    data_port = re.search(r'"DataPathPort":([1-9]\d*)', docker)
+    data_port = re.search(r'"DataPathPort":([1-9]\d*)', root["engine"])  # the state file's may be wrong
+    data_paths = _addresses(re.findall(r'"DataPathAddr":"([^"]+)"', docker))
     return SwarmTraffic(
         senders=_addresses([*own, *re.findall(r" src (\S+)", root["routes"])]),
         nodes=_addresses(root["nodes"].split()),
         manager_ports=frozenset(map(int, re.findall(r'"(?:Listen)?Addr":"[^"]*:(\d+)"', docker))),
         data_port=int(data_port[1]) if data_port else None,
+        data_path=next(iter(data_paths), ""),
     )
 
 

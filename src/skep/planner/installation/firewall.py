@@ -5,7 +5,7 @@ nodes' tables, and gives the hosts outside the Swarm theirs. After all hosts hav
 tables, and gives running nodes their first. Those are saved only after a test of the overlay.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from skep.model.firewall import DATA_PORT, GOSSIP_PORT, TCP_PORTS, FirewallTable, merged
@@ -25,8 +25,18 @@ def wanted_table(wanted: Wanted, hosts: Sequence[HostState]) -> FirewallTable:
     tcp_ports = TCP_PORTS.union(*(host.traffic.manager_ports for host in hosts))
     ssh_ports = {host.login.port for host in hosts}
     data_port = next((host.traffic.data_port for host in hosts if host.traffic.data_port), DATA_PORT)
-    udp_ports = {data_port, GOSSIP_PORT}
-    return FirewallTable(merged(sources), tuple(sorted(tcp_ports - ssh_ports)), tuple(sorted(udp_ports)), senders)
+    udp_ports = tuple(sorted({data_port, GOSSIP_PORT}))
+    return FirewallTable(merged(sources), tuple(sorted(tcp_ports - ssh_ports)), udp_ports, senders, data_paths(hosts))
+
+
+def data_paths(hosts: Iterable[HostState]) -> tuple[str, ...]:
+    """The hosts' separate addresses for the overlays, which machines.yaml does not have."""
+    return tuple(sorted({host.traffic.data_path for host in hosts} - {""}))
+
+
+def lacks_routes(hosts: Sequence[HostState]) -> bool:
+    """Whether a host has yet to tell its source towards the data paths, as one that is about to join them."""
+    return bool(data_paths(hosts)) and not all(host.firewall.saved and host.firewall.saved.data_paths for host in hosts)
 
 
 def widened(host: HostState, table: FirewallTable) -> FirewallTable | None:
@@ -35,7 +45,8 @@ def widened(host: HostState, table: FirewallTable) -> FirewallTable | None:
     saved = host.firewall.saved
     if live is None or saved is None:
         return None
-    return replace(saved, sources=merged((*live.sources, *saved.sources, *table.sources)), senders=table.senders)
+    sources = merged((*live.sources, *saved.sources, *table.sources))
+    return replace(table, sources=sources, tcp_ports=saved.tcp_ports, udp_ports=saved.udp_ports)
 
 
 def to_open(survey: InstallationSurvey) -> list[HostState]:
