@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.installation.folder import Folder
+from skep.installation.key_rotation import plan_rotation, rotate
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import ServerFiles
@@ -23,6 +24,13 @@ def make_folder(home: Path, managers: int = 3, workers: int = 0, email: str | No
     environ = {"HOME": str(home)}
     folder = Scaffold(home / "prod", "prod", email, environ).write(hosts[:managers], hosts[managers:])
     return Secrets.unlock(folder, environ)
+
+
+def with_new_key(secrets: Secrets, home: Path) -> Secrets:
+    """Rotate the key of a folder from `make_folder`, and open the folder again."""
+    environ = {"HOME": str(home)}
+    rotate(secrets, plan_rotation(secrets, environ), environ, lambda: None)
+    return Secrets.unlock(Folder.open(secrets.folder.path), environ)
 
 
 def make_old(folder: Folder) -> None:

@@ -25,7 +25,7 @@ from skep.model.stack import StackService
 from skep.planner.stacks.domains import gap_note
 from tests.engines.git import commit, git
 from tests.fakes.installed_host import FakeHosts
-from tests.installation.folders import make_folder, make_old, use_home
+from tests.installation.folders import make_folder, make_old, use_home, with_new_key
 from tests.installation.test_stack_files import FILE, write
 
 A, B = "192.0.2.11", "192.0.2.12"
@@ -81,6 +81,19 @@ async def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     monkeypatch.setattr(Bake, "run", project.bake)
     await project.install()
     return project
+
+
+@pytest.mark.parametrize("build", ["../../../shop", "{context: ../.., dockerfile: ../shop/Dockerfile}"])
+async def test_a_new_key_builds_nothing(project: Project, build: str) -> None:
+    write(project.root / "prod" / FILE, f"services:\n  web: {{build: {build}}}\n")
+    commit(project.root)
+    await project.install()
+    commit(project.root)
+    idle = await project.install()
+    project.secrets = with_new_key(project.secrets, project.root)
+    assert await project.install() == idle
+    commit(project.root)
+    assert await project.install() == idle
 
 
 async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:

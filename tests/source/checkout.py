@@ -29,8 +29,8 @@ class Checkout:
         (self.path / name).write_bytes(content.encode() if isinstance(content, str) else content)
 
     def source(self, remote: Remote, path: str = "", **limits: Any) -> GitSource:
-        marker, key = self.secrets.folder.marker, self.secrets.key
-        return GitSource(remote, self.cache, path=path, installation=marker.id, age_key=key.text, **limits)
+        marker, key = self.secrets.folder.marker, self.secrets.key.text_with_old_keys
+        return GitSource(remote, self.cache, path=path, installation=marker.id, age_key=key, **limits)
 
     @contextmanager
     def over_ssh(self, settings: str = "") -> Iterator[Remote]:

@@ -133,7 +133,8 @@ async def test_each_unreadable_stack_has_its_own_fault(checkout: Checkout, sourc
     ("fields", "expected"),
     [
         ({"id": "other"}, "another installation"),
-        ({"recipient": "age1other"}, "another installation"),
+        ({"recipient": "age1other"}, "a key that the servers lack"),
+        ({"old_keys": "AAAA"}, "is damaged"),
         ({"format": FORMAT + 1}, "a newer skep"),
         ({"kind": "other"}, "is damaged"),
     ],

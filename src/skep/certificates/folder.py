@@ -42,7 +42,7 @@ from skep.certificates.ca import (
     sign,
 )
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, did_you_mean
-from skep.system.files import lock_folder, owner, read_limited
+from skep.system.files import lock_folder, owner, read_limited, sync_folder
 
 # --- Reading and writing files
 
@@ -101,14 +101,14 @@ def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bo
         try:
             for name, (data, mode) in files.items():
                 _write(draft / name, data, mode)
-            _sync(draft)
+            sync_folder(draft)
             draft.rename(folder)
         except OSError as error:
             shutil.rmtree(draft)
             if isinstance(error, FileExistsError | NotADirectoryError) or os.path.lexists(folder):
                 return False
             raise
-        _sync(folder.parent)
+        sync_folder(folder.parent)
         return True
 
 
@@ -133,7 +133,7 @@ def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
             drafts.append((draft, folder / name))
         for draft, path in drafts:
             draft.replace(path)
-        _sync(folder)
+        sync_folder(folder)
 
 
 def _remove_draft_folders(folder: Path) -> None:
@@ -161,14 +161,6 @@ def _write(path: Path, data: bytes, mode: int) -> None:
         file.write(data)
         file.flush()
         os.fsync(descriptor)
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 @contextlib.contextmanager

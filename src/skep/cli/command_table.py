@@ -621,6 +621,7 @@ COMMANDS = (
     ),
     Command("secret ls", "secrets:ls", [SECRETS_FOLDER, OUTPUT], client=False),
     Command("secret rm", "secrets:rm", [SECRET, SECRETS_FOLDER], client=False),
+    Command("secret rotate-key", "rotate_key:rotate_key", [*ASKING, SECRETS_FOLDER], client=False),
     Command(
         "apply",
         "apply:apply",

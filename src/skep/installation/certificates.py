@@ -101,6 +101,7 @@ class InstalledCertificates(CertificateFolder):
         self._key = secrets.key
 
     def _encode_key(self, pem: bytes) -> bytes:
+        self.installation.require_same_key()
         return self._key.encrypt(pem)
 
     def _decode_key(self, content: bytes) -> bytes:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
 from skep.installation.marker import Marker, damaged, find_marker, read_marker
-from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, RejectedError
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.specs.endpoints import SshTarget, is_address, ssh_target
@@ -52,8 +52,15 @@ class Folder:
             "or create one with `skep init`"
         )
 
+    def require_same_key(self) -> None:
+        """Raise RefusedError if the key was rotated since the marker was read. A write would bring the old one back."""
+        stored = read_marker(self.path)
+        if stored and stored.recipient != self.marker.recipient:
+            raise RefusedError(f"{stored.name} got a new key while this command ran: run it again")
+
     def save_marker(self, marker: Marker) -> None:
-        """Replace the marker in one step. Raises RejectedError."""
+        """Replace the marker in one step. Raises RejectedError, or as `require_same_key` does."""
+        self.require_same_key()
         with writing(self.path / MARKER_FILE):
             write_atomically(self.path / MARKER_FILE, marker.encode(), sync=True, mode=PUBLIC_MODE)
         self.marker = marker

@@ -24,6 +24,7 @@ _PATTERNS = {
     "swarm_id": r"[\w-]*",
     "change": r"\w*",
     "controller": r"\w[\w.-]*",
+    "old_keys": r"[\w+/=]*",
 }
 _RESTORE = "skep writes this file: restore it from version control. In a merge, take the side with the higher serial"
 
@@ -39,6 +40,7 @@ class Marker:
     hosts: the `ssh://` logins by address, so that a host is still found once machines.yaml has dropped it.
     format: the oldest format that describes the folder.
     defaults: those of its stacks. They are stored by name, and the old ones not at all.
+    old_keys: the keys that `recipient` has replaced, encrypted for it. Stored only after a rotation.
     """
 
     id: str
@@ -51,6 +53,7 @@ class Marker:
     hosts: Mapping[str, str] = field(default_factory=dict)
     format: int = FIRST_FORMAT
     defaults: Defaults = OLD_DEFAULTS
+    old_keys: str = ""
 
     def with_defaults(self, defaults: Defaults) -> "Marker":
         """The marker with these defaults, and with a format that keeps out a skep that would ignore them."""
@@ -61,6 +64,8 @@ class Marker:
         fields = {"kind": KIND, "format": self.format, **asdict(self), "defaults": self.defaults.name}
         if not self.defaults.name:
             del fields["defaults"]
+        if not self.old_keys:
+            del fields["old_keys"]
         return json.dumps(fields, indent=2).encode() + b"\n"
 
 
@@ -117,6 +122,7 @@ def read_marker(folder: Path) -> Marker | None:
 
 def _marker(fields: dict[str, object], path: Path) -> Marker:
     """Check the fields of the file at `path`, and build the marker from them."""
+    fields = {"old_keys": "", **fields}
     numbers = {name: value for name, value in fields.items() if type(value) is int and value >= 0}
     if numbers.get("format", 0) > FORMAT:
         raise RefusedError(f"{path} has format {numbers['format']}, and this skep reads up to {FORMAT}: upgrade skep")

@@ -80,12 +80,14 @@ class Secrets:
     def unlock(cls, folder: Folder, environ: Mapping[str, str] = os.environ) -> "Secrets":
         """Load the installation's key. Raises RefusedError if it is missing or wrong."""
         marker = folder.marker
-        source, text = _key_text(marker, environ)
-        if key := AgeKey.find(text, marker.recipient, marker.name):
+        source, text = key_text(marker, environ)
+        if key := AgeKey.find(text, marker.recipient, marker.name, marker.old_keys):
             return cls(folder, key)
+        advice = "use your copy of the file that `skep init` made"
+        if marker.old_keys:
+            advice = "the key was replaced, so get the key file from the person who ran `skep secret rotate-key`"
         raise RefusedError(
-            f"{source} does not hold the key of {marker.name}, whose public key is {marker.recipient}: "
-            "use your copy of the file that `skep init` made"
+            f"{source} does not hold the key of {marker.name}, whose public key is {marker.recipient}: {advice}"
         )
 
     def names(self) -> list[str]:
@@ -139,6 +141,7 @@ class Secrets:
         with writing(path):
             path.parent.mkdir(exist_ok=True)
             with lock_folder(path.parent):
+                self.folder.require_same_key()
                 yield path
 
     def _keep(self, name: str) -> Path:
@@ -165,7 +168,7 @@ class Secrets:
         raise NotFoundError(f"{self.folder.marker.name} has no secret {name}{advice}")
 
 
-def _key_text(marker: Marker, environ: Mapping[str, str]) -> tuple[str, str]:
+def key_text(marker: Marker, environ: Mapping[str, str]) -> tuple[str, str]:
     """The source of the key, for messages, and its text."""
     if text := environ.get(KEY_VARIABLE):
         return KEY_VARIABLE, text

@@ -193,7 +193,7 @@ class _Reader:
         repositories = read_repositories(document.get("repositories", {}), self._config, [])
         source = read_source(document.get("source"), self._config, [], lambda path: files[path.name])
         if source:
-            files[AGE_KEY_FILE] = self._secrets.key.text.encode()
+            files[AGE_KEY_FILE] = self._secrets.key.text_with_old_keys.encode()
         options = source.options if source else None
         marker = self._secrets.folder.marker
         return FolderSettings(

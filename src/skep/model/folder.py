@@ -19,7 +19,7 @@ STORE_KEY = "skep-store-key"
 KIND = "skep-installation"
 """Tells the marker from another program's file of that name."""
 
-FORMAT = 3
+FORMAT = 4
 """The newest format of a folder. Raise it if an older skep would misread it, or drop a new field of the marker."""
 
 FIRST_FORMAT = 1
@@ -28,6 +28,9 @@ ENV_SECRET_FORMAT = 2
 
 DEFAULTS_FORMAT = 3
 """A folder gets this format with the key `defaults`. An older skep would read its stacks by the old ones."""
+
+OLD_KEYS_FORMAT = 4
+"""A folder gets this format with its second key. An older skep would drop `old_keys`, and deploy and build anew."""
 
 
 def env_secret_file(path: str) -> str | None:

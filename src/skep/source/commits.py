@@ -63,9 +63,12 @@ def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey,
         case {"format": int(number)} if number > FORMAT:
             why = f"has format {number}, and the servers read up to {FORMAT}: run `skep install` with a newer skep"
         case {"kind": kind, "id": str(found), "name": str(name), "recipient": str(recipient), **rest} if kind == KIND:
-            if found == installation and (key := AgeKey.find(age_key, recipient, name)):
+            if found != installation:
+                why = "has the ID of another installation. Check `url`, `branch` and `path` in [source]"
+            elif key := AgeKey.find(age_key, recipient, name, str(rest.get("old_keys", ""))):
                 return name, key, defaults_in(rest, MARKER_FILE)
-            why = "has the ID or key of another installation. Check `url`, `branch` and `path` in [source]"
+            else:
+                why = "names a key that the servers lack, as after `skep secret rotate-key`: run `skep install`"
         case _:
             why = "is damaged: restore it from an earlier commit. In a merge, take the side with the higher serial"
     raise InvalidError([Fault(why, file=MARKER_FILE)])

@@ -61,6 +61,15 @@ def write_atomically(path: Path, data: bytes, *, sync: bool = False, mode: int =
     return status
 
 
+def sync_folder(folder: Path) -> None:
+    """Makes the creations and renames in a directory outlast a power failure."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
 @contextmanager
 def lock_folder(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
     """Locks a directory against other processes. Raises UnavailableError on timeout.

@@ -45,6 +45,33 @@ def test_a_source_is_added_takes_over_and_is_removed(laptop: Laptop) -> None:
     assert "AGE-SECRET-KEY-1" not in told and server.ssh_key.splitlines()[3] not in told
 
 
+def test_a_new_key_restarts_no_container_and_pushes_go_on(laptop: Laptop) -> None:
+    [host] = laptop.boot(1)
+    laptop.init()
+    laptop.skep("secret", "set", "shop@env", text="UNUSED=1")
+    with gitea(laptop.network.engine) as server:
+        hand_over(laptop, server)
+        containers = host.docker("ps", "-q", "--filter=name=shop_web")
+
+        assert "before you push" in laptop.skep("secret", "rotate-key", "--yes")
+        assert "is not deployed" not in laptop.install()
+        laptop.skep("source", "status", "--wait-for", server.push(laptop.folder))
+
+        laptop.skep("secret", "rotate-key", "--yes")
+        early = server.push(laptop.folder)
+        eventually(lambda: "a key that the servers lack" in laptop.skep("source", "status"), True)
+        laptop.install()
+        eventually(lambda: "a key that the servers lack" in laptop.skep("source", "status"), False)
+        laptop.skep("source", "status", "--wait-for", early)
+        assert "No changes" in laptop.install("--dry-run")
+        assert host.docker("ps", "-q", "--filter=name=shop_web") == containers
+
+        edit(laptop, 2)
+        laptop.skep("source", "status", "--wait-for", server.push(laptop.folder))
+        assert running_version(laptop) == 2
+    assert "AGE-SECRET-KEY-1" not in laptop.screen + laptop.server_logs()
+
+
 def hand_over(laptop: Laptop, server: Gitea) -> None:
     laptop.skep("secret", "set", "deploy-key", text=server.ssh_key)
     login = f'ssh_key_file = "secrets/deploy-key.age"\nhost_keys = ["{server.host_key}"]'
