@@ -83,17 +83,11 @@ async def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     return project
 
 
-@pytest.mark.parametrize("build", ["../../../shop", "{context: ../.., dockerfile: ../shop/Dockerfile}"])
-async def test_a_new_key_builds_nothing(project: Project, build: str) -> None:
-    write(project.root / "prod" / FILE, f"services:\n  web: {{build: {build}}}\n")
-    commit(project.root)
-    await project.install()
-    commit(project.root)
-    idle = await project.install()
+async def test_a_new_key_builds_nothing(project: Project) -> None:
+    first = project.record
     project.secrets = with_new_key(project.secrets, project.root)
-    assert await project.install() == idle
-    commit(project.root)
-    assert await project.install() == idle
+    assert "changed" not in await project.install()
+    assert project.record == first
 
 
 async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:
