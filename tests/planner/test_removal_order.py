@@ -19,7 +19,7 @@ EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "300"))
 SOURCES, SLOTS = ("a", "b", "c"), ("1", "2", "3", "4", "5", "6")
 DESIRED = Desired(Key(Kind.WORKLOAD, "web"), 1, 0, "new", numbered=True, sources=SOURCES)
 LIVES = (Life.STOPPED, Life.PENDING, Life.UNKNOWN, Life.RUNNING)
-"""In the order of rule 2: created before unknown before running. All have an engine: rule 1 is true of none."""
+"""In the order of rule 2: created before unknown before running."""
 
 Rule = Callable[[Member], float]
 
