@@ -223,7 +223,8 @@ class ObjectPlanView:
     """The effect of a deploy on a network, config or secret. `deployedAs` is its name on the cluster.
 
     `change` is created, rotated (other content under another name), configured (other labels), unchanged, removed,
-    orphaned (in no file, but kept) or differs (a network or volume that stays as it is, although `fields` differ).
+    orphaned (in no file, but kept), differs (a network or volume that stays as it is, although `fields` differ) or
+    replaced (a network that is created anew).
     """
 
     kind: str

@@ -1,6 +1,7 @@
 """A service's URL and its domain behind a real Traefik."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -144,3 +145,39 @@ def test_bad_releases_of_a_domain_are_taken_back(skep: ProxiedSkep, tmp_path: Pa
         assert (code, cause in output, "After the rollback, shop.test answers" in output) == (1, True, True)
     results = [revision["result"] for revision in skep.read("stack", "history", "shop")]
     assert results == ["succeeded", *["failed", "succeeded"] * 3]
+
+
+def test_the_plans_steps_give_the_proxys_network_another_mtu(skep: ProxiedSkep, tmp_path: Path) -> None:
+    proxy = {**traefik(skep, tmp_path), "networks": ["proxy"], "deploy": {"endpoint_mode": "dnsrr", "mode": "global"}}
+    proxy["command"] = f"{proxy['command']} --providers.swarm.refreshSeconds=1"
+    settings = {"domain": "shop.test", "port": 8080, "connect_to": "127.0.0.1", "ca_file": "ca.pem"}
+    web = {"image": IMAGE, "stop_grace_period": "1s", "deploy": {"endpoint_mode": "dnsrr"}, "x-skep": settings}
+    file = tmp_path / "stack.yml"
+
+    def deploy(stack: str, **contents: object) -> tuple[str, ...]:
+        file.write_text(json.dumps(contents))
+        return "stack", "deploy", "-c", str(file), "--resolve-image=never", "--wait", stack
+
+    def deploy_proxy(**network: object) -> tuple[str, ...]:
+        return deploy("proxy", services={"traefik": proxy}, networks={"proxy": network})
+
+    skep.run(*deploy_proxy(name="proxy"))
+    skep.run(*deploy("shop", services={"web": web}))
+    options = {"com.docker.network.driver.mtu": "1400"}
+    assert "would take shop.test down" in skep.call(*deploy_proxy(name="proxy2", driver_opts=options)).stderr
+
+    for verb in ("stop", "start"):
+        plan = skep.run(*deploy_proxy(name="proxy", driver_opts=options))
+        print(plan)
+        [commands] = re.findall(f"run `(skep stack {verb} [^`]+;[^`]+)`", plan)
+        for command in commands.split(";"):
+            skep.run(*command.split()[1:])
+
+    skep.run("wait", "stack/proxy", "stack/shop")
+    for service in ("proxy_traefik", "shop_web"):
+        container = skep.engine.docker("ps", "--quiet", f"--filter=name={service}")
+        assert "1350" in skep.engine.docker("exec", container, "sh", "-c", "cat /sys/class/net/*/mtu").split()
+    trusted = f"--cacert {tmp_path}/ca.pem --noproxy '*' --resolve shop.test:443:127.0.0.1"
+    visit = f"curl -s -o /dev/null -w '%{{http_code}}' {trusted} {URL} || true"
+    eventually(lambda: skep.engine.inside("sh", "-c", visit), "200")
+    eventually(lambda: skep.read("status")["problems"], [])

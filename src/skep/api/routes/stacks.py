@@ -326,7 +326,7 @@ def _located_errors(stack: Stack) -> Iterator[None]:
 def _changed_positions(stack: Stack, plan: StackPlanView) -> tuple[PositionView, ...]:
     """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
     prefix = f"{stack.name}_"
-    changes = ("created", "configured", "adopted", "rotated")
+    changes = ("created", "configured", "adopted", "rotated", "replaced")
     paths = [f"{item.kind}s.{item.name.removeprefix(prefix)}" for item in plan.objects if item.change in changes]
     for service in plan.services:
         if service.change in changes:

@@ -183,7 +183,9 @@ def summary(stack: str, plan: StackPlanView) -> Iterator[str]:
             yield f"{len(names)} services {change}" if len(names) > NAMES_MAX else f"{', '.join(names)} {change}"
     yield from (f"{name} removed" for name in services("removed"))
     yield from (
-        f"{one.kind} {one.name.removeprefix(prefix)} rotated" for one in plan.objects if one.change == "rotated"
+        f"{one.kind} {one.name.removeprefix(prefix)} {one.change}"
+        for one in plan.objects
+        if one.change in ("rotated", "replaced")
     )
     for service in plan.services:
         yield from _service_summary(service.name.removeprefix(prefix), service)

@@ -8,6 +8,7 @@ from itertools import pairwise
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.stacks.network_changes import proxy_faults
 from skep.controller.stacks.routing import domain_faults
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -44,6 +45,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)
     yield from domain_faults(survey)
+    yield from proxy_faults(survey)
     yield from _external_faults(survey)
     yield from _object_faults(survey)
     if survey.cluster.kind is ClusterKind.SWARM:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from skep.controller.repository.stack_history import since_deletion
+from skep.controller.stacks.network_changes import left_network_warnings
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.rollbacks import kept_job_warnings, rollback_remarks
 from skep.controller.stacks.routing import routing_notes
@@ -24,6 +25,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
     return [
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey, services),
+        *left_network_warnings(survey),
         *rollback_remarks(survey),
         *kept_job_warnings(survey, services),
         *lan_notes(survey.spec.contents.services),

@@ -11,6 +11,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import fields, is_secret, stopped_by
 from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
+from skep.controller.stacks.network_changes import network_plans
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.status.schedule_views import with_next_runs
@@ -38,7 +39,7 @@ from skep.planner.render.stack_service import (
     service_change,
 )
 from skep.planner.stacks.domains import without_router
-from skep.planner.stacks.objects import data_change, data_of, leftovers, network_change, owned, references
+from skep.planner.stacks.objects import data_change, data_of, leftovers, owned, references
 from skep.ports import Clock, Engine
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues, values_of_service
@@ -417,7 +418,7 @@ def object_plans(
     if survey.driver is None:
         yield from _compared_with(last, contents)
         return
-    yield from (network_change(survey.driver.network_body(body), inventory) for body in contents.networks)
+    yield from network_plans(survey)
     names = {one.name for one in survey.workloads}
     in_use: set[ObjectRef] = {(kind, data.deployed_as) for kind, data in data_of(last)}
     in_use |= {ref for name in names & survey.services.keys() for ref in references(survey.services[name].spec)}

@@ -26,6 +26,7 @@ from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
 from skep.controller.stacks.failed_images import with_failed_images
 from skep.controller.stacks.images import StackImages
+from skep.controller.stacks.network_changes import remove_replaced
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.plan_remarks import cluster_remarks, survey_remarks
@@ -193,7 +194,7 @@ class StackRequests:
         """Return the effects of retrying or resuming the newest deploy. A finished one has nothing to resume."""
         if not is_retry and current_deploy(document).succeeded:
             return StackPlanView()
-        survey = replace(await self.survey(spec, [spec]), rollback=rollback)
+        survey = replace(await self.survey(spec, [spec]), rollback=rollback, is_repeat=True)
         if is_retry:
             await self._require_safe_retry(survey)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
@@ -252,7 +253,8 @@ class StackRequests:
             if mark:
                 deploy = replace(deploy, undoes_if_safe=True)
                 delivery = Delivery(mark, await compute_off_loop([spec], lambda: contents_hash(to_json(survey.spec))))
-            async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
+            inventory = None if survey.unreachable else await remove_replaced(survey)
+            async with self.objects.staged(survey.spec, cluster, inventory):
                 if plan.change == "unchanged":
                     generation = (await self.catalog.require(spec.key)).generation
                 else:

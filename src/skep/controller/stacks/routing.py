@@ -23,7 +23,7 @@ def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
     if survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from (Fault(domains.NO_SWARM, domains.domain_path(service)) for service in routed)
     elif routed:
-        after = [*services_of(survey.spec), *_other_services(survey)]
+        after = [*services_of(survey.spec), *other_services(survey)]
         yield from domains.taken_domains(routed, after, _held_hosts(survey), survey.orphans())
 
 
@@ -33,7 +33,7 @@ def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list
         return []
     services = survey.spec.contents.services
     own = services_of(survey.spec)
-    others = _other_services(survey)
+    others = other_services(survey)
     started = {plan.name for plan in plans if plan.restarts or plan.change == "created"}
     rolls_back = survey.spec.rollback_on_failure
     gaps = (domains.gap_note(service, rolls_back=rolls_back) for service in services if service.body["Name"] in started)
@@ -44,7 +44,7 @@ def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list
     ]
 
 
-def _other_services(survey: StackSurvey) -> list[Reachable]:
+def other_services(survey: StackSurvey) -> list[Reachable]:
     """The Swarm's services after the request, apart from those that the stack declares.
 
     A stack counts as it was last sent, even while it rolls out. So a domain is free once its stack has given it up.

@@ -41,6 +41,7 @@ class StackSurvey:
     manager, services, network_ids: set only on a reachable Swarm. The inventory lacks the Swarm's ID of `host`.
     unreachable: the reason why the inventory and the services are unknown, if they are.
     rollback: set if the request is a rollback.
+    is_repeat: the request retries or resumes a stored deploy.
     """
 
     spec: StackSpec
@@ -61,6 +62,7 @@ class StackSurvey:
     containers: Sequence[Container] = ()
     unreachable: str = ""
     rollback: Deploy | None = None
+    is_repeat: bool = False
 
     def restored_image(self, name: str) -> ServiceImage | None:
         """The image that a rollback pins the service to, if any."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
 from skep.model.addresses import normal_address
+from skep.model.domains import PROXY_NETWORK
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import Spec, StackSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
@@ -24,6 +25,8 @@ NAME_MAX = 64
 """SwarmKit's limit for the name of a config or secret."""
 
 HASH_LENGTH = 8
+
+REPLACE_ADVICE = "stop all services on the network, deploy this stack again, and start them"
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,7 +256,9 @@ def network_change(body: JsonObject, inventory: Inventory) -> ObjectPlanView:
     }
     if not (fields := tuple(_differences(live, wanted))):
         return ObjectPlanView("network", name, "unchanged", name, note=_UNALLOCATED if "Driver" in unlisted else "")
-    note = "Docker cannot change a network. To apply this, give the network another name"
+    keeps_name = name == PROXY_NETWORK and found.spec.get("Scope") == "swarm"
+    advice = REPLACE_ADVICE if keeps_name else "give the network another name, in each file that uses it"
+    note = f"Docker cannot change a network. To apply this, {advice}"
     return ObjectPlanView("network", name, "differs", name, fields, note)
 
 
