@@ -172,8 +172,11 @@ class Engine(Protocol):
         Its networks get their subnets from `pool`, or from Docker's default.
         """
 
-    async def join_swarm(self, address: str, manager: str, token: str) -> None:
-        """Join through `manager` (address:port). After UnavailableError, the join may go on in the background."""
+    async def join_swarm(self, address: str, manager: str, token: str, data_path: str = "") -> None:
+        """Join through `manager` (address:port). After UnavailableError, the join may go on in the background.
+
+        `data_path` is the address for overlay traffic, if that is not `address`.
+        """
 
     async def leave_swarm(self) -> None:
         """Leave at once, even as the last manager. Succeeds outside a Swarm. Images and volumes stay."""

@@ -121,8 +121,9 @@ class FakeEngine(LocalCalls):
     async def init_swarm(self, address: str, pool: str = "") -> None:
         await self._enter_swarm("init", {"--advertise-addr": address, "--default-addr-pool": pool}, [])
 
-    async def join_swarm(self, address: str, manager: str, token: str) -> None:
-        await self._enter_swarm("join", {"--advertise-addr": address, "--token": token}, [manager])
+    async def join_swarm(self, address: str, manager: str, token: str, data_path: str = "") -> None:
+        options = {"--advertise-addr": address, "--data-path-addr": data_path, "--token": token}
+        await self._enter_swarm("join", options, [manager])
 
     async def _enter_swarm(self, verb: str, options: dict[str, str], places: list[str]) -> None:
         host = await self._act(f"ask to {verb}", lambda host: host)

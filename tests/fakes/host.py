@@ -74,6 +74,7 @@ class Host:
     images: dict[str, str] = field(default_factory=dict)
     builds: dict[str, HeldImage] = field(default_factory=dict)
     build_cache_bytes: int = 0
+    data_path: str = ""
     image_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     made_for: dict[str, tuple[str, ...]] = field(default_factory=dict)
     containers: dict[str, FakeContainer] = field(default_factory=dict)

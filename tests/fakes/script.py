@@ -84,6 +84,7 @@ async def swarm_line(
     await kernel.clock.sleep(kernel.spread(kernel.timings.join_s))
     if not host.alive:
         raise ScriptError(f"{host.name} stopped while its Init ran")
+    host.data_path = options.get("--data-path-addr", "")
     if verb == "init":
         kernel.acts["swarm init"] += 1
         swarm = SimSwarm(kernel, host, addr)

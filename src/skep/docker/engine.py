@@ -24,6 +24,7 @@ from skep.docker.connection import (
     filters_query,
     json_values,
 )
+from skep.docker.data_path import read_data_path
 from skep.docker.data_volumes import DockerDataVolumes
 from skep.docker.decode import (
     ContainerAnswer,
@@ -325,10 +326,11 @@ class SwarmCalls:
         body = {"ListenAddr": SWARM_LISTEN, "AdvertiseAddr": address, **pools}
         await self._http.act("found a Swarm", "POST", "swarm/init", body=body, classifier=decode.membership_kind)
 
-    async def join_swarm(self, address: str, manager: str, token: str) -> None:
+    async def join_swarm(self, address: str, manager: str, token: str, data_path: str = "") -> None:
         body: JsonObject = {
             "ListenAddr": SWARM_LISTEN,
             "AdvertiseAddr": address,
+            "DataPathAddr": data_path,
             "RemoteAddrs": [manager],
             "JoinToken": token,
         }
@@ -344,7 +346,7 @@ class SwarmCalls:
         """Force a new cluster from this manager's state.
 
         Requires a manager: an engine outside a Swarm would initialise a new one. The manager keeps its address, so
-        that the nodes can still find it.
+        that the nodes can still find it. Docker erases the data path's address unless the request repeats it.
         """
         what = "recover the Swarm from one manager"
         swarm = (await self._http.read(what, "info", InfoAnswer)).swarm
@@ -352,6 +354,7 @@ class SwarmCalls:
             raise RejectedError(f"could not {what} on {self._http.endpoint}: the engine is not a manager")
         port = swarm.own_address.rpartition(":")[2]
         addresses = {"ListenAddr": f"0.0.0.0:{port}", "AdvertiseAddr": swarm.own_address}
+        addresses["DataPathAddr"] = await read_data_path(self._http)
         await self._http.act(what, "POST", "swarm/init", body={**addresses, "ForceNewCluster": True})
 
     async def swarm_labels(self) -> SwarmLabels:

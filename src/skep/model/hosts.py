@@ -38,6 +38,7 @@ class HostFacts:
     routes: the destinations and gateways of its routes.
     refused_settings: those of its Docker that a Swarm refuses, as far as the login may read them.
     has_firewall: it has the unit of skep's firewall.
+    data_path: the `--data-path-addr` with which it has entered its Swarm, or "".
     """
 
     machine_id: str
@@ -53,6 +54,7 @@ class HostFacts:
     routes: tuple[IPv4Network, ...] = ()
     refused_settings: tuple[str, ...] = ()
     has_firewall: bool = False
+    data_path: str = ""
 
     @property
     def ranges(self) -> tuple[IPv4Network, ...]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
 from skep.model.engine import Node, Service
+from skep.model.errors import RejectedError
 from skep.model.host_obstacles import setting_faults
 from skep.model.hosts import HostFacts, HostRecord, HostSpec, Install
 from skep.model.json import list_at
@@ -59,6 +60,27 @@ def host_faults(host: HostSpec, facts: HostFacts) -> Iterator[str]:
     if abs(facts.ahead_s) > CLOCK_OFF_MAX_S:
         way = "ahead of" if facts.ahead_s > 0 else "behind"
         yield f"its clock is {abs(facts.ahead_s):.0f} s {way} the clock of skep's server. Synchronise both with NTP"
+
+
+def data_path_of(host: HostFacts, managers: Mapping[str, HostFacts]) -> str:
+    """The address for a joining host's overlay traffic, or "" if the managers have no separate network for it.
+
+    `managers` go by their listed addresses. Raises RejectedError if the host has no address in that network.
+    """
+    separate = {listed: facts for listed, facts in managers.items() if facts.data_path not in ("", listed)}
+    for listed, manager in separate.items():
+        subnets = (route for route in manager.routes if ip_address(manager.data_path) in route)
+        for subnet in sorted(subnets, key=lambda route: route.num_addresses):
+            inside = [address for address in host.addresses if ip_address(address) in subnet]
+            if len(inside) == 1 and ip_address(listed) not in subnet:
+                return inside[0]
+    if separate:
+        paths = ", ".join(manager.data_path for manager in separate.values())
+        raise RejectedError(
+            f"the managers send overlay traffic from {paths}, and skep cannot tell the address of {host.hostname} in "
+            "that network. Connect the host to it, or join it yourself with `docker swarm join --data-path-addr`"
+        )
+    return ""
 
 
 def in_another_swarm(address: str, cluster: str) -> str:

@@ -100,3 +100,17 @@ def test_a_stuck_group_puts_a_checkup_off_for_only_half_an_hour() -> None:
                 assert ("CheckupFailed" in reasons) == is_found
 
     run(main, 3600)
+
+
+def test_a_host_joins_only_with_an_address_in_the_managers_data_path() -> None:
+    async def body(site: Site) -> None:
+        await site.by_hand([A], [])
+        site.change(A, data_path="198.18.7.1", routes=ranges(["198.18.7.1", "198.18.7.0/24"]))
+        await site.apply(managers(A), workers(D), adopt=True)
+        await site.sim.clock.sleep(60)
+        assert len(site.swarm.nodes) == 1
+        site.change(D, addresses=(D, "198.18.7.4"))
+        await site.sim.converged(600)
+        assert [node.host.data_path for node in site.swarm.nodes.values() if node.host.address == D] == ["198.18.7.4"]
+
+    on_hosts(body)

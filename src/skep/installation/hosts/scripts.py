@@ -631,8 +631,13 @@ format='{{if .Swarm.ControlAvailable}}{{range .Swarm.RemoteManagers}}'
 own=$(timeout 60 docker info --format "$format"'{{if eq .NodeID $.Swarm.NodeID}}{{.Addr}}{{end}}{{end}}{{end}}')
 [ -n "$own" ] || refuse "it is not a manager"
 ! timeout 30 docker node ls >/dev/null 2>&1 || refuse "the Swarm has a quorum"
+swarm=$(timeout 60 docker info --format '{{.DockerRootDir}}')/swarm
+! grep -q ENCRYPTED "$swarm/certificates/swarm-node.key" ||
+    refuse "the Swarm has autolock, with which Docker cannot recover it. Bring a majority back, or rebuild the site"
+saved=$(grep -Eo '"(ListenAddr|DataPathAddr)":"[^"]*"|"DataPathPort":[0-9]+' "$swarm/docker-state.json") ||
+    refuse "cannot read its addresses from $swarm/docker-state.json"
 printf 'recovering the Swarm for %s\n' "$why" | systemd-cat --identifier skep || true
-body=$(printf '{"ListenAddr":"0.0.0.0:%s","AdvertiseAddr":"%s","ForceNewCluster":true}' "${own##*:}" "$own")
+body=$(printf '{%s,"AdvertiseAddr":"%s","ForceNewCluster":true}' "$(printf %s "$saved" | tr '\n' ,)" "$own")
 request='POST /swarm/init HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %s\r\n\r\n%s'
 told=$(printf "$request" ${#body} "$body" | timeout 300 docker system dial-stdio)
 case $told in "HTTP/1."?" 200 "*) ;; *) fail "$(printf %s "$told" | tail -n 1)" ;; esac
@@ -649,14 +654,13 @@ has_overlays() {
 }
 if ! has_overlays 3; then
     lost="the Swarm has a quorum again, but Docker cannot use overlay networks"
-    [ "$(timeout 60 docker info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}')" = false ] ||
-        fail "$lost: $told. Save the output of 'docker swarm unlock-key'. Then restart Docker, and unlock it"
     timeout 300 systemctl restart docker.service
     has_overlays 20 || fail "$lost, even after a restart: $told"
 fi
 """
 """Sends the request of `DockerEngine.recover_swarm`, because `docker swarm init` may reset the address pool.
 
+Docker erases each address of the node that the request omits. With autolock, the request fails and stops the manager.
 Docker may lose its overlay networks in that request, until its next restart (semantics.md 4.8).
 """
 

@@ -12,7 +12,8 @@ LEADERLESS_S = 60.0
 
 _ADVICE = {
     "swarm": "Start the missing managers, and check Docker on this server's host. Only if most managers are gone for "
-    "good, run `docker swarm init --force-new-cluster` on a surviving one.",
+    "good, run `skep recover` in the installation's folder. Without one, run `docker swarm init --force-new-cluster` "
+    "on a survivor, and repeat its flags for addresses and the address pool.",
     "etcd": "Check the members of etcd, and this server's connection to them.",
 }
 

@@ -107,6 +107,7 @@ def _facts(output: str, wall_s: float) -> HostFacts:
         has_docker=values["docker"] == "yes",
         refused_settings=tuple(values.get("refused", "").split()),
         has_firewall=values.get("firewall") == "yes",
+        data_path=values.get("data_path", ""),
     )
 
 

@@ -49,6 +49,12 @@ sudo_error() {
     told="sudo is not installed"
     { has sudo && told=$(sudo -n sh -c : 2>&1); } || echo "as $(id -un): ${told:-sudo failed}"
 }
+data_path() {
+    [ -S /var/run/docker.sock ] || return 0
+    [ "$(id -u)" = 0 ] || set -- sudo -n
+    root=$("$@" timeout 5 docker info --format '{{.DockerRootDir}}')
+    "$@" grep -o '"DataPathAddr":"[^"]*' "${root:-/var/lib/docker}/swarm/docker-state.json" | cut -d '"' -f 4
+}
 echo
 echo "machine=$(cat /etc/machine-id 2>/dev/null)"
 echo "hostname=$(uname -n)"
@@ -59,6 +65,7 @@ echo "addresses=$(addresses | tr '\\n' ' ')"
 echo "routes=$(routes | tr '\\n' ';')"
 echo "refused=$(refused_settings | tr '\\n' ' ')"
 echo "firewall=$(yes_if test -e $firewall_unit)"
+echo "data_path=$(data_path 2>/dev/null </dev/null)"
 echo "sudo=$(sudo_error | tr '\\n' ' ')"
 echo "time=$(date +%s)"
 """

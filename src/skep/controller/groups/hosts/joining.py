@@ -13,7 +13,7 @@ from skep.model.machine import node_health
 from skep.model.nodes import disowned, serves
 from skep.model.state import ClusterManager, Health, Phase, Role
 from skep.node_drain import MANAGERS
-from skep.planner.hosts import host_faults, in_another_swarm
+from skep.planner.hosts import data_path_of, host_faults, in_another_swarm
 from skep.ports import Advance
 
 SWARM_WAIT_S = 30.0
@@ -155,6 +155,7 @@ class Joining:
         founds = await self._await_turn()
         await advance(Phase.JOIN)
         pool = self._parts.address_pool(self._group, listed) if founds else ""
+        data_path = "" if founds else data_path_of(facts, await self._managers())
         # A login from before the join would make the new node look like one that the host has lost.
         logins.forget(host.endpoint)
         if facts.in_swarm:
@@ -162,8 +163,23 @@ class Joining:
         if founds:
             await engine.init_swarm(host.address, pool)
         else:
-            await self._join_swarm()
-        return logins.note(host.endpoint, replace(facts, engine=await engine.info()))
+            await self._join_swarm(data_path)
+        return logins.note(host.endpoint, replace(facts, engine=await engine.info(), data_path=data_path))
+
+    async def _managers(self) -> dict[str, HostFacts]:
+        """The facts of the cluster's managers, by address. If none are known, logs in to the first that responds."""
+        logins = self._parts.logins
+        records = (await self._parts.roster.of(self._cluster)).values()
+        managers = [record for record in records if record.role is Role.MANAGER and record.node_id]
+        last = {record.address: logins.last(record.endpoint).facts for record in managers}
+        if known := {address: facts for address, facts in last.items() if facts and facts.in_swarm}:
+            return known
+        for record in managers:
+            with suppress(RejectedError):
+                facts = await logins.facts(self._group.plugin, record.endpoint)
+                if facts.in_swarm:
+                    return {record.address: facts}
+        return {}
 
     async def _await_turn(self) -> bool:
         """Return True if this host founds the Swarm, and False once there is one to join."""
@@ -203,7 +219,7 @@ class Joining:
         state = await parts.clusters.claim_bootstrap(self._cluster, address, "" if founder in records else founder)
         return not state.id and state.bootstrap == address
 
-    async def _join_swarm(self) -> None:
+    async def _join_swarm(self, data_path: str) -> None:
         """Join through a reachable manager, preferably the leader.
 
         The token goes from the manager's engine to the host's in the body of a request.
@@ -215,8 +231,9 @@ class Joining:
         if through is None:
             raise NotReadyError(f"cluster {self._cluster} has no reachable manager to join")
         token = tokens.manager if self._is_manager else tokens.worker
+        engine = self._parts.engines.engine(host.endpoint)
         try:
-            await self._parts.engines.engine(host.endpoint).join_swarm(host.address, through.manager_addr, token)
+            await engine.join_swarm(host.address, through.manager_addr, token, data_path)
         except UnavailableError as error:
             raise UnavailableError(f"{error}. {PORTS}") from error
 
