@@ -10,7 +10,8 @@ services:
     command: rest-server --no-auth --listen :8080 --path /data
     volumes: [data:/data]
     deploy:
-      endpoint_mode: dnsrr          # also works on kernels without IPVS
+      # For kernels without IPVS. Each release changes the address: restic looks it up anew, but nginx would not.
+      endpoint_mode: dnsrr
       placement:
         constraints: ["node.hostname == ${BACKUP_NODE:?name the node that keeps the backups}"]
 

@@ -21,7 +21,9 @@ services:
       interval: 2s
     deploy:
       replicas: ${WEB_REPLICAS:-2}
-      endpoint_mode: dnsrr          # also works on kernels without IPVS
+      # Only for kernels without IPVS; omit it in your own files. Each release changes the service's addresses,
+      # and a client that keeps them, such as nginx, fails until it restarts.
+      endpoint_mode: dnsrr
 
   visitor:
     image: ${SHOP_IMAGE:-skep/web:1}

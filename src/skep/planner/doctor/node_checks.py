@@ -165,7 +165,10 @@ def _ipvs(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
     lack = "IPVS is not loaded" if is_loadable else "the kernel has no IPVS"
     cure = "run `modprobe ip_vs`" if is_loadable else "install the kernel module ip_vs"
     if users:
-        advice = f"{cure} and restart Docker, or use endpoint mode dnsrr and ports in host mode"
+        advice = (
+            f"{cure} and restart Docker. If you cannot, use ports in host mode and endpoint mode dnsrr. With dnsrr, "
+            "clients that keep an address, such as nginx, fail after the service's next release"
+        )
         return CheckResult.FAILED, f"{lack}, so the virtual IPs and routing mesh of {listing(users)} fail", advice
     return CheckResult.WARNING, f"{lack}, which no service needs yet", f"{cure} before you use virtual IPs or the mesh"
 
