@@ -55,6 +55,13 @@ def test_an_address_that_lets_encrypt_refuses_gets_a_warning(domain: str) -> Non
     assert (result.code, f"refuses addresses at {domain.lower()}. Put your" in result.err) == (0, True)
 
 
+@pytest.mark.parametrize(("subnet", "warns"), [("192.88.99", True), ("10.0.0", False)])
+def test_several_public_swarm_addresses_get_a_warning(subnet: str, warns: bool) -> None:
+    result = init(f"prod admin@a={subnet}.1 admin@b={subnet}.2")
+    assert result.code == 0
+    assert ("is readable and can be forged" in result.err) == warns
+
+
 def test_https_alone_prints_the_proxys_file_and_writes_nothing() -> None:
     result = init("--https ops@mail.example.org")
     assert (result.code, result.out, result.err) == (0, proxy_stack("ops@mail.example.org"), "")

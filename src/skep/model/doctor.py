@@ -22,6 +22,7 @@ class Check(StrEnum):
     VERSIONS = "versions"
     SUBNET = "subnet"
     OVERLAP = "overlap"
+    TRAFFIC = "traffic"
     PROXIES = "proxies"
     DOMAINS = "domains"
     IPV6 = "ipv6"

@@ -103,7 +103,7 @@ def test_a_wrong_mtu_names_its_node_and_the_advice_mends_it(own: World) -> None:
             found = troubles(own)
         assert list(found) == [key := ("overlay", name_of(own, worker), "failed")]
         assert found[key]["detail"].endswith("1450 bytes do not")
-        assert found[key]["advice"].endswith(f"recreate shop with the option {MTU}=1400")
+        assert f"give shop `driver_opts: {{{MTU}: 1400}}`" in found[key]["advice"]
         with network(own, "shop", "--opt", f"{MTU}=1400"):
             assert troubles(own) == {}
     finally:

@@ -163,7 +163,7 @@ def test_the_plans_steps_give_the_proxys_network_another_mtu(skep: ProxiedSkep, 
 
     skep.run(*deploy_proxy(name="proxy"))
     skep.run(*deploy("shop", services={"web": web}))
-    options = {"com.docker.network.driver.mtu": "1400"}
+    options = {"com.docker.network.driver.mtu": 1400}
     assert "would take shop.test down" in skep.call(*deploy_proxy(name="proxy2", driver_opts=options)).stderr
 
     for verb in ("stop", "start"):

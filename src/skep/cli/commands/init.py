@@ -23,6 +23,7 @@ from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import key_path
 from skep.model.errors import Fault, InvalidError
 from skep.model.host_networks import own_addresses
+from skep.planner.doctor.public_traffic import ENCRYPTION_ADVICE, traffic_warning
 from skep.specs.endpoints import SshTarget, is_address, without_password
 from skep.specs.ssh_hosts import address_fault, login_fault, login_target
 
@@ -31,6 +32,11 @@ USUAL_MANAGERS = 3
 
 LOGINS_AT_ONCE = 8
 """The limit of parallel logins. A jump host's sshd begins to drop logins at ten."""
+
+_PRIVATE_ADVICE = (
+    "Use your provider's private network: before you install, delete the new files, and repeat this command with "
+    "USER@HOST=PRIVATE_ADDRESS"
+)
 
 _EXAMINE_SCRIPT = b"""
 PATH=$PATH:/usr/sbin:/sbin
@@ -90,18 +96,20 @@ def init(path: str | None, logins: tuple[str, ...], name: str | None, managers: 
     hosts = _visited(hosts)
     folder = scaffold.write(hosts[:managers], hosts[managers:])
     say(*_summary(folder, has_proxy=bool(email)))
-    _warn_of_email(email or "")
+    _warn(email_warning(email or ""))
+    if warning := traffic_warning(host.address for host in hosts):
+        _warn(f"{warning}. {_PRIVATE_ADVICE}. Without one, {ENCRYPTION_ADVICE}")
 
 
 def _print_proxy(email: str) -> None:
     if why := email_fault(email):
         raise InvalidError([Fault(why, "--https")])
     say(*proxy_stack(email).splitlines())
-    _warn_of_email(email)
+    _warn(email_warning(email))
 
 
-def _warn_of_email(email: str) -> None:
-    if warning := email_warning(email):
+def _warn(warning: str) -> None:
+    if warning:
         flush()
         CommandError(f"warning: {warning}").show()
 

@@ -27,6 +27,7 @@ from skep.planner.doctor.network_checks import network_findings
 from skep.planner.doctor.node_checks import Context, Home, node_findings
 from skep.planner.doctor.port_checks import port_findings
 from skep.planner.doctor.problems import beside_maintenance, open_findings
+from skep.planner.doctor.public_traffic import traffic_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.volumes.sites import SwarmData, sites
 from skep.ports import Clock
@@ -144,4 +145,8 @@ async def _check_networks(
 ) -> list[Finding]:
     """Check the hosts' own networks, and the way from visitors to the domains."""
     reports = await session.read(session.nodes, "network", requests.network_job, output.host_network)
-    return [*network_findings(session.nodes, reports, usage), *domain_findings(data, workloads, reports)]
+    return [
+        *network_findings(session.nodes, reports, usage),
+        *traffic_findings(session.nodes, usage),
+        *domain_findings(data, workloads, reports),
+    ]

@@ -196,5 +196,8 @@ def _mtu_advice(kind: NetworkKind, worst: Reach) -> str:
     """
     needed = kind.mtu or DEFAULT_MTU
     fitting = (needed - worst.mtu + worst.size) // 10 * 10
-    networks = f"recreate {listing(list(kind.names))}" if kind.names else "create overlay networks"
-    return f"raise the MTU of the node's link to {needed}, or {networks} with the option {MTU_OPTION}={fitting}"
+    networks = listing(list(kind.names)) if kind.names else "each overlay network"
+    return (
+        f"raise the MTU of the node's link to {needed}, or give {networks} `driver_opts: {{{MTU_OPTION}: {fitting}}}`, "
+        "with the steps in docs/reference/stack-files.md"
+    )

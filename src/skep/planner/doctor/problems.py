@@ -24,6 +24,7 @@ _ADVISORY = (
     Check.IPVS,
     Check.MEMORY,
     Check.OVERLAP,
+    Check.TRAFFIC,
     Check.PORTS,
     Check.PROXIES,
     Check.DOMAINS,

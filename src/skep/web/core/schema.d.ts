@@ -96,7 +96,7 @@ export interface ChangeView {
   nextRunsSeconds: Array<number>;
 }
 
-export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "proxies" | "domains" | "ipv6" | "ports" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "memory" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
+export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "traffic" | "proxies" | "domains" | "ipv6" | "ports" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "memory" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
 
 export interface CheckBody {
   files: Array<FileBody>;
