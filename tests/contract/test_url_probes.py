@@ -232,6 +232,8 @@ LOOP = "HTTP 301, in a loop of redirects"
     ("responses", "detail"),
     [
         ([marked(301, "/")] * 4, LOOP),
+        ([response(301, f"https://{NAME}/")] * 4, LOOP),
+        ([response(301, "/login"), response(502)], "HTTP 301, but not from the service's router"),
         ([marked(301, f"http://{NAME}/")] * 4, LOOP),
         ([marked(301, f"/{number}") for number in range(21)], LOOP),
         ([*[marked(301, f"https://www.{NAME}/"), marked(301, f"https://{NAME}/")] * 4][:7], LOOP),

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.stack import ServiceOptions
 from skep.model.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
-from skep.planner.urls.advice import certificate_error
+from skep.planner.urls.certificates import FailedOrder, failed_order
 from skep.planner.urls.disruptions import Disruption, may_need
 from skep.planner.urls.listeners import is_reachable, listening_addresses
 from skep.planner.urls.proxies import Proxy
@@ -159,7 +159,7 @@ def test_a_url_replaces_the_check_of_its_own_domain(url: str, expected: list[tup
             "answering",
             "DNS leads to no working proxy. Point it at a host that has one: n1",
         ),
-        (result(FOREIGN, GOOD), "answering", "DNS leads to no working proxy"),
+        (result(FOREIGN, GOOD), "answering", "Through DNS, skep got"),
         (result(BAD, GOOD), "answering", "Only some requests fail"),
         (result(GOOD, SILENT, BAD), "failing", "Check that the container listens on x-skep.port"),
         (result(FOREIGN, FOREIGN), "failing", "The proxy has no router"),
@@ -246,7 +246,7 @@ def test_a_round_excuses_a_dead_domain_unless_another_host_fails(is_accident: bo
 )
 def test_a_proxys_last_error_about_the_name_is_quoted(line: str, quoted: str) -> None:
     older = 'T ERR no certificate for shop.test error="older"'
-    assert certificate_error([older, line], "shop.test") == (quoted or "older")
+    assert failed_order([older, line], "shop.test") == FailedOrder(quoted or "older")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.logs import LogOptions
-from skep.planner.urls.advice import certificate_error
+from skep.planner.urls.certificates import FailedOrder, failed_order
 from skep.planner.urls.proxies import Proxy, has_domain, is_proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, StreamsLogs, can
@@ -61,8 +61,8 @@ class Proxies:
                 readings.listed_s = self._clock.monotonic_s()
         return readings.swarm
 
-    async def certificate_error(self, cluster: str, proxy: Proxy, name: str) -> str:
-        """The proxy's last error about a certificate for this name. Empty if it has none, or its log is unreadable."""
+    async def failed_order(self, cluster: str, proxy: Proxy, name: str) -> FailedOrder | None:
+        """The proxy's last error about a certificate for this name. None if it has none, or its log is unreadable."""
         readings = self._readings[cluster]
         async with readings.reading:
             now_s = self._clock.monotonic_s()
@@ -70,7 +70,7 @@ class Proxies:
             if proxy.task_id not in readings.logs:
                 lines = await self._read_log(cluster, proxy)
                 readings.logs[proxy.task_id] = self._clock.monotonic_s(), lines
-            return certificate_error(readings.logs[proxy.task_id][1], name)
+            return failed_order(readings.logs[proxy.task_id][1], name)
 
     async def _list(self, cluster: str) -> SwarmData | None:
         try:

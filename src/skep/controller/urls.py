@@ -292,7 +292,7 @@ class Urls:
             reply = await self._request(target, target.through(proxy))
             if reply.fault is not UrlFault.CERTIFICATE:
                 return ProxyReply(proxy, reply)
-            failure = ProxyReply(proxy, reply, await self._proxies.certificate_error(cluster, proxy, target.name))
+            failure = ProxyReply(proxy, reply, await self._proxies.failed_order(cluster, proxy, target.name))
             if not target.is_routed:
                 return failure
             unverified = await self._probes.probe(replace(target.through(proxy), verifies=False))

@@ -61,7 +61,7 @@ class HttpProbes:
                     return await _follow(visit, check)
                 response = await visit.get(_as_written(check.url))
                 first = _domain_reply(check, response)
-                is_followed = check.is_answer(first) and not check.expect_status
+                is_followed = not (first.is_marked and check.expect_status)
                 return await _behind_redirects(visit, check, response) if is_followed else first
         except TimeoutError:
             return first or UrlReply(f"no response within {self._timeout_s:g} s", fault=UrlFault.CONNECTION)
@@ -138,7 +138,10 @@ def _domain_reply(check: UrlCheck, response: "_Response") -> UrlReply:
 
 
 async def _behind_redirects(visit: _Visit, check: UrlCheck, response: "_Response") -> UrlReply:
-    """The reply of a domain's first response, unless it leads into a loop or to an error of the same service."""
+    """The reply of a domain's first response, unless it leads into a loop or to an error of the same service.
+
+    A loop may also lie wholly before the router: a CDN that calls port 80 passes on the proxy's redirect to HTTPS.
+    """
     first = _domain_reply(check, response)
     url = _as_written(check.url)
     names = {url.raw_host, *check.aliases}
@@ -146,13 +149,13 @@ async def _behind_redirects(visit: _Visit, check: UrlCheck, response: "_Response
     while (target := _redirect(url, response)) and target.raw_host in names and target.is_default_port():
         taken[url, target] += 1
         if taken[url, target] > REPEATS_MAX or taken.total() > BROWSER_REDIRECTS_MAX:
-            return replace(first, detail=f"{first.detail}, in a loop of redirects", is_endless=True)
+            return replace(first, detail=f"HTTP {first.status}, in a loop of redirects", is_endless=True)
         url = target.with_port(None).with_scheme("https")  # as the proxy redirects HTTP
         response = await visit.get(url)
         reply = _domain_reply(check, response)
-        if not reply.is_marked:
+        if reply.is_marked != first.is_marked:
             break
-        if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        if reply.is_marked and reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             return replace(first, detail=f"{reply.detail}, after a redirect", status=reply.status)
     return first
 

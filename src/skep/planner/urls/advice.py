@@ -3,19 +3,13 @@
 An advice never names its domain, so that equal ones can be shown once.
 """
 
-import json
-import re
-from collections.abc import Sequence
-from contextlib import suppress
 from http import HTTPStatus
 
-from skep.model.errors import shortened
+from skep.model.domains import is_lan_name
 from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
+from skep.planner.urls.certificates import CertificateSource
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.targets import ProxyReply, Result
-
-LOGGED_MAX = 300
-"""Characters of a proxy's error in an advice."""
 
 HOST_FIRST = "Begin with the failed host, and the services that wait for it. `skep status` has the steps for each."
 """For a target that is down while a host has failed and a needed service has no replica."""
@@ -29,6 +23,7 @@ _LOOP = (
     "If the application forces HTTPS, make it trust the proxy's header X-Forwarded-Proto. If it prefers another "
     "name, put that into x-skep.domain, and not into redirect."
 )
+_CDN = "A CDN or balancer in front must call port 443 with HTTPS: see docs/domains.md#a-cdn-in-front."
 _LOGS = "See the logs of the service and of its proxy."
 _LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
 _PORT = "The proxy may not reach the service. Check the port in its labels, and that both share a network."
@@ -84,14 +79,38 @@ def _record_advice(result: Result, witness: ProxyReply) -> str:
     """The advice for a domain for which no proxy has a certificate, if DNS does not lead to one of them."""
     outside = result.outside
     leads_elsewhere = outside.fault in (UrlFault.NAME, UrlFault.CONNECTION) or bool(outside.status)
-    if witness.reply.fault is not UrlFault.CERTIFICATE or result.target.check.connect_to or not leads_elsewhere:
+    if result.target.check.connect_to or not leads_elsewhere or not _needs_record(result.target.name, witness):
         return ""
-    hosts = ", ".join(f"{one.proxy.node} ({one.proxy.address})" for one in result.failing)
-    advice = (
-        f"DNS led skep to no proxy, and a certificate needs that. Point it at a host with a proxy: {hosts}. Then "
-        f"restart the proxy so that it orders the certificate again: `skep workload restart {witness.proxy.service}`."
-    )
-    return f"{advice} {witness.proxy.node} logged: {witness.logged}" if witness.logged else advice
+    hosts = ", ".join(_host(one.proxy) for one in result.failing)
+    cause = f"DNS led skep to no proxy, and a certificate needs that. Point it at a host with a proxy: {hosts}."
+    if outside.status:
+        cause = (
+            f"Through DNS, skep got: {outside.detail}. If that is a CDN, see docs/domains.md#a-cdn-in-front. "
+            f"Otherwise, point DNS at a host with a proxy: {hosts}."
+        )
+    return f"{cause} {_order_advice(witness)}"
+
+
+def _needs_record(name: str, one: ProxyReply) -> bool:
+    """Whether the proxy lacks a certificate that it can get only once the name leads to it."""
+    sources = one.proxy.certificate_sources
+    if one.reply.fault is not UrlFault.CERTIFICATE or is_lan_name(name):
+        return False
+    if CertificateSource.FILE in sources and not one.logged:
+        return False
+    return not sources or CertificateSource.INBOUND_CHALLENGE in sources
+
+
+def _order_advice(one: ProxyReply) -> str:
+    """Say when and how the proxy can order a certificate again, and quote its error."""
+    restart = f"restart the proxy so that it orders the certificate again: `skep workload restart {one.proxy.service}`."
+    if one.logged is None:
+        return f"Then {restart}"
+    quote = f"{one.proxy.service} on {one.proxy.node} logged: {one.logged.text}"
+    if not one.logged.is_rate_limited:
+        return f"Then {restart} {quote}"
+    end = f"until {one.logged.retry_after}" if one.logged.retry_after else "for now, at Let's Encrypt for up to a week"
+    return f"The CA's rate limit blocks orders {end}. Only after that, {restart} {quote}"
 
 
 def url_advice(check: UrlCheck, reply: UrlReply) -> str:
@@ -108,10 +127,12 @@ def url_advice(check: UrlCheck, reply: UrlReply) -> str:
 def proxy_advice(check: UrlCheck, one: ProxyReply) -> str:
     """The advice for a failure through a proxy, in which DNS has no part."""
     if one.logged:
-        return (
-            "Fix the cause, and restart the proxy so that it orders the certificate again. "
-            f"{one.proxy.service} on {one.proxy.node} logged: {one.logged}"
-        )
+        return _order_advice(one) if one.logged.is_rate_limited else f"Fix the cause. {_order_advice(one)}"
+    sources = one.proxy.certificate_sources
+    if one.reply.fault is UrlFault.CERTIFICATE and CertificateSource.FILE in sources:
+        advice = "A certificate of your own must be valid for this name, and come with its chain and key."
+        ordering = " Without one, the proxy may still be ordering it." if sources != {CertificateSource.FILE} else ""
+        return f"{advice}{ordering} For a private CA, set x-skep.ca_file."
     if one.reply.fault is UrlFault.CERTIFICATE:
         return (
             f"skep found no error about this name in the log of {one.proxy.service}. The proxy may still be ordering "
@@ -140,42 +161,30 @@ def replica_advice(service: str, *, has_failed_release: bool) -> str:
 def way_advice(result: Result, *, is_new: bool = False) -> str:
     """The advice for a target that answers through a proxy, but not for visitors. `is_new`: it never has."""
     check = result.target.check
-    if result.outside.is_endless:
-        return f"Only the way through DNS has the loop. Check a CDN or balancer before the proxy. {_LOOP}"
-    if result.outside.is_marked or (result.outside.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_new):
-        return f"Only some requests fail. {_LOGS}"
-    hosts = ", ".join(_host(one.proxy) for one in result.working)
+    outside = result.outside
     way = "x-skep.connect_to" if check.connect_to else "DNS"
+    hosts = ", ".join(_host(one.proxy) for one in result.working)
+    may_be_own_error = outside.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not check.mark and not is_new
+    if (outside.is_marked or may_be_own_error) and not outside.is_endless:
+        return f"Only some requests fail. {_LOGS}"
+    if outside.status or (outside.fault is UrlFault.CERTIFICATE and not result.failing):
+        return _front_advice(outside, way, hosts)
     if not is_new:
         return f"{way} leads to no working proxy. Point it at a host that has one: {hosts}."
     advice = f"{way} does not lead here yet. Point it at a host with a proxy: {hosts}."
-    if result.outside.fault is UrlFault.CONNECTION and not check.connect_to:
+    if outside.fault is UrlFault.CONNECTION and not check.connect_to:
         return f"{advice} If it does, and the servers cannot reach their own public address, set x-skep.connect_to."
     return advice
 
 
+def _front_advice(reply: UrlReply, way: str, hosts: str) -> str:
+    """The advice for a reply that no working proxy gives. It may come from a CDN, or from an old site."""
+    seen = f"Through {way}, skep got: {reply.detail}."
+    if reply.is_endless:
+        return f"{seen} {_CDN} {_LOOP}" if reply.is_marked else f"{seen} {_CDN}"
+    front = _CDN if reply.status else "With a CDN in front, check its certificate, and x-skep.ca_file."
+    return f"{seen} {front} If you have none, point {way} at a host with a working proxy: {hosts}."
+
+
 def _host(proxy: Proxy) -> str:
     return proxy.address if proxy.node == proxy.address else f"{proxy.node} ({proxy.address})"
-
-
-_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
-_ERROR_LINE = re.compile(r'^\S+ ERR |level=error|"level": ?"error"')
-_ERROR_FIELD = re.compile(r'\berror"?[=:] ?("(?:[^"\\]|\\.)*")')
-
-
-def certificate_error(lines: Sequence[str], name: str) -> str:
-    """The last error about a certificate for `name` in a proxy's log, or "". It knows Traefik's formats and Caddy's."""
-    mention = re.compile(rf"(?<![\w.-]){re.escape(name)}(?![\w-]|\.\w)")
-    for line in (_COLOUR.sub("", line) for line in reversed(lines) if name in line):
-        if _ERROR_LINE.search(line) and mention.search(line) and "certificate" in line.lower():
-            return shortened(_error_text(line), LOGGED_MAX)
-    return ""
-
-
-def _error_text(line: str) -> str:
-    """The line's field `error`, or else all of it, as printable text without the queries of URLs."""
-    if found := _ERROR_FIELD.search(line):
-        with suppress(ValueError):
-            line = json.loads(found[1])
-    printable = "".join(char if char.isprintable() else " " for char in line)
-    return " ".join(re.sub(r"\?\S+", "", printable).split())

@@ -10,6 +10,7 @@ from skep.model.domains import ROUTER_HEADER
 from skep.model.engine import Service, is_job
 from skep.model.json import JsonObject, list_at, number_at, object_at
 from skep.model.nodes import address_of, serves
+from skep.planner.urls.certificates import CertificateSource, certificate_sources
 from skep.planner.volumes.sites import SwarmData
 
 HTTP_PORT = 80
@@ -21,6 +22,7 @@ class Proxy:
     """The running task of the proxy service `service` on a live node. `node` is that node's name.
 
     is_in_mesh: its port is in the routing mesh, so every other node passes requests on to it.
+    certificate_sources: empty if its settings do not show them.
     """
 
     service: str
@@ -29,6 +31,7 @@ class Proxy:
     node: str
     address: str
     is_in_mesh: bool = False
+    certificate_sources: frozenset[CertificateSource] = frozenset()
 
 
 def is_proxy(service: Service) -> bool:
@@ -56,10 +59,11 @@ def proxies_of(swarm: SwarmData, routed: str = "") -> tuple[Proxy, ...]:
     found: dict[str, Proxy] = {}
     for service in proxy_services(swarm, routed):
         is_in_mesh = "host" not in _publish_modes(service.spec)
+        sources = certificate_sources(service.spec)
         for task in swarm.tasks_of(service):
             node = swarm.node(task.node_id)
             if task.runs and node and serves(node):
-                found[node.id] = Proxy(service.name, task.id, node.id, node.name, address_of(node), is_in_mesh)
+                found[node.id] = Proxy(service.name, task.id, node.id, node.name, address_of(node), is_in_mesh, sources)
     return tuple(sorted(found.values(), key=lambda proxy: (proxy.node, proxy.node_id)))
 
 

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from skep.model.domains import is_lan_name, router_mark
 from skep.model.stack import ServiceOptions
 from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
+from skep.planner.urls.certificates import FailedOrder
 from skep.planner.urls.proxies import HTTPS_PORT, Proxy
 
 
@@ -61,7 +62,7 @@ class ProxyReply:
 
     proxy: Proxy
     reply: UrlReply
-    logged: str = ""
+    logged: FailedOrder | None = None
     unverified: UrlReply | None = None
 
 
@@ -118,7 +119,7 @@ class Result:
 
     @property
     def witness(self) -> ProxyReply | None:
-        """The proxy whose reply says most about a routed target: an answer, a status, or a logged error."""
+        """The proxy whose reply says most about a routed target: an answer, a status, a rate limit or an error."""
         if not self.target.is_routed or (self.is_served and not self.working):
             return None
         return max(self.working or self.failing, key=_weight, default=None)
@@ -139,5 +140,6 @@ def uncertified(target: Target, one: ProxyReply, unverified: UrlReply) -> ProxyR
     return replace(one, reply=reply, unverified=unverified)
 
 
-def _weight(one: ProxyReply) -> tuple[bool, bool, bool]:
-    return bool(one.reply.status), bool(one.logged), one.reply.fault is not UrlFault.CONNECTION
+def _weight(one: ProxyReply) -> tuple[bool, ...]:
+    is_rate_limited = bool(one.logged and one.logged.is_rate_limited)
+    return bool(one.reply.status), is_rate_limited, bool(one.logged), one.reply.fault is not UrlFault.CONNECTION

@@ -1,0 +1,84 @@
+"""The advice about a domain behind a CDN, with each source of certificates, and after a rate limit."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.stack import ServiceOptions
+from skep.model.urls import UrlFault, UrlReply
+from skep.planner.urls.advice import lagging_advice, serving_advice, way_advice
+from skep.planner.urls.certificates import certificate_sources, failed_order
+from skep.planner.urls.proxies import Proxy
+from skep.planner.urls.targets import ProxyReply, Result, targets_of
+
+SHOP, WIKI = targets_of("web", ServiceOptions(domains=("shop.test", "wiki.lan")))
+PROXY = Proxy("proxy_traefik", "task", "id", "a", "192.0.2.11")
+WORKING = ProxyReply(PROXY, UrlReply("HTTP 200", 200, is_marked=True))
+UNTRUSTED = UrlReply("untrusted certificate: it has expired", fault=UrlFault.CERTIFICATE)
+NO_RECORD = UrlReply("cannot resolve", fault=UrlFault.NAME)
+LOOP = UrlReply("HTTP 301, in a loop of redirects", 301, is_endless=True)
+
+HTTP = "--certificatesResolvers.letsencrypt.acme.httpChallenge.entryPoint=challenges"
+DNS = "--certificatesResolvers.letsencrypt.acme.dnsChallenge.provider=cloudflare"
+FILE = "--providers.file.filename=/tls.yaml"
+RATE_LIMIT = (
+    "unable to generate a certificate for the domains [shop.test]: acme: error: 429 :: POST :: "
+    "https://acme-v02.api.letsencrypt.org/acme/new-order :: urn:ietf:params:acme:error:rateLimited :: "
+    "too many certificates (5) already issued for this exact set of identifiers in the last 168h0m0s"
+)
+
+
+def uncertified(*flags: str, error: str = "") -> ProxyReply:
+    sources = certificate_sources({"TaskTemplate": {"ContainerSpec": {"Args": list(flags)}}})
+    log = [f'T ERR Unable to obtain ACME certificate error="{error}" domains=["shop.test"]'] if error else []
+    return ProxyReply(replace(PROXY, certificate_sources=sources), UNTRUSTED, failed_order(log, SHOP.name))
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize("outside", [LOOP, UrlReply("HTTP 403", 403), UrlReply("HTTP 521", 521), UNTRUSTED])
+def test_the_reply_of_a_server_in_front_is_shown(outside: UrlReply, is_new: bool) -> None:
+    advice = way_advice(Result(SHOP, outside, (WORKING,)), is_new=is_new)
+    assert advice.startswith(f"Through DNS, skep got: {outside.detail}.")
+    assert "CDN" in advice
+    assert ("point DNS" in advice) is not outside.is_endless
+
+
+def test_the_reply_of_a_cdn_is_shown_before_the_first_certificate() -> None:
+    advice = serving_advice(Result(SHOP, LOOP, (uncertified(HTTP),)))
+    assert advice.startswith(f"Through DNS, skep got: {LOOP.detail}. If that is a CDN")
+
+
+@pytest.mark.parametrize(
+    ("proxy", "advice"),
+    [
+        (uncertified(), "DNS led skep to no proxy"),
+        (uncertified(HTTP), "DNS led skep to no proxy"),
+        (uncertified(HTTP, FILE, error="NXDOMAIN"), "DNS led skep to no proxy"),
+        (uncertified(DNS), "skep found no error"),
+        (uncertified(DNS, error="invalid token"), "Fix the cause"),
+        (uncertified(HTTP, FILE), "A certificate of your own"),
+        (uncertified(FILE), "A certificate of your own"),
+    ],
+)
+def test_only_an_inbound_challenge_needs_a_record(proxy: ProxyReply, advice: str) -> None:
+    assert serving_advice(Result(SHOP, NO_RECORD, (proxy,))).startswith(advice)
+
+
+def test_a_record_gets_a_lan_name_no_certificate() -> None:
+    assert "DNS" not in serving_advice(Result(WIKI, NO_RECORD, (uncertified(HTTP),)))
+
+
+@pytest.mark.parametrize(
+    ("ending", "wait"),
+    [
+        (", retry after 2027-01-15 08:00:00 UTC: see the limits", "until 2027-01-15T08:00:00Z"),
+        (", retry after 2027-01-15T08:00:00Z", "until 2027-01-15T08:00:00Z"),
+        ("", "for up to a week"),
+    ],
+)
+def test_a_restart_is_advised_only_after_a_rate_limit_ends(ending: str, wait: str) -> None:
+    limited = uncertified(HTTP, error=RATE_LIMIT + ending)
+    expected = f"{wait}. Only after that, restart"
+    assert expected in lagging_advice(SHOP.check, limited)
+    for outside in (UNTRUSTED, NO_RECORD):
+        assert expected in serving_advice(Result(SHOP, outside, (uncertified(HTTP, error="other"), limited)))
