@@ -22,7 +22,7 @@ ACME, MANAGEMENT = f"{NAME_SERVER}:14000", f"{NAME_SERVER}:15000"
 
 @dataclass(frozen=True)
 class Pebble:
-    """It looks each name up (`HostEngine.set_address`), and fetches the challenge from port 80."""
+    """It looks each name up (`HostEngine.set_address`), and fetches the challenge from port 80 or a TXT record."""
 
     engine: HostEngine
     own_ca: Path
@@ -30,13 +30,13 @@ class Pebble:
     root: str
     """The root of the certificates that it issues, as PEM."""
 
-    def build_traefik(self) -> str:
+    def build_traefik(self, *more_settings: str) -> str:
         """Import an image with the tag of Traefik's minor version, so that stack files need no change."""
         image = f"traefik:v{conda.VERSIONS['traefik'].rpartition('.')[0]}"
         entries = [*program_entries(conda.program("traefik")), Entry("pebble.pem", self.own_ca)]
         start = ["/usr/bin/traefik", f"--certificatesResolvers.letsencrypt.acme.caServer=https://{ACME}/dir"]
         settings = ("ENV LEGO_CA_CERTIFICATES=/pebble.pem", f"ENTRYPOINT {json.dumps(start)}")
-        return self.engine.import_image(image, entries, *settings)
+        return self.engine.import_image(image, entries, *settings, *more_settings)
 
 
 @contextmanager
