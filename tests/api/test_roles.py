@@ -32,6 +32,8 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
         "GET /v1/clusters/{name}/maintenance",
         "GET /v1/workloads/{name}/exec",
         "WEBSOCKET /v1/workloads/{name}/exec",
+        "GET /v1/workloads/{name}/forward",
+        "WEBSOCKET /v1/workloads/{name}/forward",
         "GET /v1/deliveries",
         "GET /v1/installation/pause",
         "GET /v1/installation/servers",

@@ -30,7 +30,7 @@ GUIDES = {
     "deploy": "stack, plan, apply, wait, delete",
     "git": "source",
     "jobs": "job, run",
-    "data": "stack, volume",
+    "data": "stack, volume, forward",
     "hosts": "node, drain, activate, maintain, cluster clean",
     "watch": "status, top, events, logs, open, exec, workload logs, stack logs, notify, doctor",
     "recover": "install, resume, recover, cluster accept, backup, restore",

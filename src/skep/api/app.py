@@ -26,6 +26,7 @@ from skep.api.routes.dry_runs import dry_run_router
 from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
 from skep.api.routes.files import files_router
+from skep.api.routes.forward import forward_router
 from skep.api.routes.health import health_router
 from skep.api.routes.installation import installation_router
 from skep.api.routes.leader import leader_router
@@ -110,6 +111,7 @@ def _routers(
             yield f"/v1/{kind}s", lifecycle_router(plane.lifecycle, kind)
     yield "/v1/workloads", logs_router(plane.logs, plane.previous_logs)
     yield "/v1/workloads", exec_router(plane.exec)
+    yield "/v1/workloads", forward_router(plane.forwards)
     yield "/v1/workloads", runs_router(plane.runs, plane.run_logs)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)

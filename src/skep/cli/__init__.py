@@ -15,5 +15,6 @@ A *view* is the parsed JSON of one object in a response. A *key* is an object's 
 A response is *stale* if it comes from old data, because no leader was available. `form` is the format chosen with `-o`.
 Texts from the server may come from containers, so they pass `output.plain` before they reach a terminal.
 
-`install/` has the API calls of `skep install`, and `top/` the screen of `skep top`.
+`install/` has the API calls of `skep install`, `forward/` the parts of `skep forward`, and `top/` the screen of
+`skep top`.
 """

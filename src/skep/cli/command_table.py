@@ -11,6 +11,7 @@ from skep.cli.values import (
     given_name,
     log_start,
     node_name,
+    port_pair,
     restore_point,
     restore_time,
     since,
@@ -679,6 +680,15 @@ COMMANDS = (
         [argument("key", metavar="[KEY]", required=False, default="", completes="key"), FOLLOW, SINCE, OUTPUT],
     ),
     Command("exec", "exec:exec_command", [*EXEC], failure_code=EXEC_FAILED, passes_on="command", runs_command=True),
+    Command(
+        "forward",
+        "forward:forward",
+        [
+            argument("name", metavar="STACK", completes="stack"),
+            argument("service", metavar="SERVICE", completes="service"),
+            argument("ports", metavar="[[LOCAL:]PORT]", convert=port_pair, required=False),
+        ],
+    ),
     *_run_commands(),
     Command("events", "events:events", [FOLLOW, SINCE, OUTPUT]),
     Command(
@@ -812,7 +822,7 @@ TASKS = {
     "First steps": ("init", "install", "status", "open"),
     "Deploy and run services": ("stack", "build", "source", "secret", "workload", "job", "run"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
-    "Watch and troubleshoot": ("top", "events", "logs", "exec", "doctor", "notify"),
+    "Watch and troubleshoot": ("top", "events", "logs", "exec", "forward", "doctor", "notify"),
     "Keep and recover data": ("volume", "recover", "resume"),
     "Manage hosts": ("node", "drain", "activate", "maintain", "cluster", "group", "uninstall"),
     "Run skep's own server": (

@@ -38,6 +38,8 @@ COMMAND_HINTS = {
     "stack delete": "To delete a stack, run `skep stack rm NAME`.",
     "compose": "To deploy a Compose file, run `skep stack deploy -c FILE NAME`.",
     "deploy": "Run `skep stack deploy -c FILE NAME`, or `skep apply -f FILE`.",
+    "port-forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
+    "stack forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
     "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",
     "stack scale": "To scale a service until the next deploy, run `skep workload scale STACK_SERVICE COUNT`.",
     "stack plan": "To preview a deploy, run `skep stack deploy --dry-run -c FILE NAME`.",

@@ -1,11 +1,13 @@
-"""Parses the values of options: durations, times and counts."""
+"""Parses the values of options: durations, times, counts and ports."""
 
 import re
 import time
 from contextlib import suppress
 from datetime import datetime
+from typing import NamedTuple
 
 from skep.model.durations import is_decimal, parse_duration
+from skep.model.forward import PORT_MAX
 
 
 def seconds(text: str) -> float | None:
@@ -135,3 +137,19 @@ def parse_time_ns(text: str) -> int:
     else:
         raise ValueError(text)
     return seconds * 10**9 + int((fraction or "").ljust(9, "0"))
+
+
+class PortPair(NamedTuple):
+    """A port of this computer, or 0 for a free one, and a port of a container."""
+
+    local: int
+    remote: int
+
+
+def port_pair(text: str) -> PortPair:
+    """Parse `[LOCAL:]PORT`, or raise ValueError. As in kubectl, an empty LOCAL is a free port."""
+    if re.fullmatch(r"([0-9]{0,5}:)?[0-9]{1,5}", text):
+        numbers = [int(part or 0) for part in text.split(":")]
+        if numbers[-1] and max(numbers) <= PORT_MAX:
+            return PortPair(numbers[0], numbers[-1])
+    raise ValueError(f"{text!r} is not a TCP port from 1 to {PORT_MAX}, such as 5432 or 15432:5432")

@@ -44,6 +44,7 @@ class ControlPlane:
         self.logs = core.logs
         self.previous_logs = core.previous_logs
         self.exec = core.exec
+        self.forwards = core.forwards
         self.client_logins = core.client_logins
         self.pins = core.pins
         self.builds = core.builds
@@ -121,6 +122,7 @@ class ControlPlane:
         await self.event_log.load()
         self.alerts.begin()
         self.exec.end_interrupted()
+        self.forwards.end_interrupted()
         records = RecordRepository(self._core.store, self._world.clock, term, self.status.cache.changed)
         documents = await self.catalog.take_over()
         keys = [document.key for document in documents]

@@ -17,6 +17,9 @@ _SERVERS: dict[str, Server] = {
 }
 """By the last part of an image's name, its server."""
 
+USUAL_PORTS: dict[str, int] = {"postgres": 5432, "mariadb": 3306, "mysql": 3306, "mongo": 27017}
+"""By server, the port on which it listens by default."""
+
 _OTHER_STORES = re.compile(
     r"(redis|redis-stack|valkey|keydb|memcached|clickhouse|elasticsearch|opensearch"
     r"|mysql|percona|mongodb|mongodb-community|mongodb-enterprise)(-server)?"

@@ -171,6 +171,11 @@ def title_of_started(message: str) -> str:
     return min((message.removesuffix(exec_started("", tty=tty)) for tty in (False, True)), key=len)
 
 
+FORWARD_TITLE = Phrase("forward {session} to port {port} of {replica} on {node} by {who}")
+"""Begins both events of a forwarded port."""
+FORWARD_STARTED = Phrase("{title} started")
+
+
 # --- Log lines that `swarm-cluster-state-manager` translates
 
 SPEC_ACCEPTED = "spec accepted"

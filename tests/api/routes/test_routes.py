@@ -485,6 +485,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/overview",
         "/v1/overview/stream",
         "/v1/workloads/{name}/exec",
+        "/v1/workloads/{name}/forward",
         "/v1/workloads/{name}/logs",
         *(f"/v1/workloads/{{name}}/runs{rest}" for rest in ("", "/plan", "/{run}", "/{run}/cancel", "/{run}/logs")),
         "/v1/images/{which}",

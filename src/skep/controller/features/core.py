@@ -27,6 +27,7 @@ from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.probes import PROBES, Probes
 from skep.controller.operations.exec_sessions import ExecSessions
+from skep.controller.operations.forward_sessions import ForwardSessions
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.run_logs import RunLogs
@@ -183,6 +184,7 @@ class Core(Feature):
         self.logs = WorkloadLogs(self.replicas, connections, clock, self.previous_logs.of_removed)
         self.run_logs = RunLogs(self.runs, connections, clock)
         self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
+        self.forwards = ForwardSessions(self.catalog, self.replicas, engines, self.event_log, clock, world.rng)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.pause.load()

@@ -8,5 +8,6 @@ An unfinished drain is stored, so the next leader continues it.
   With `--move-data`, `data_drains.py` first moves the node's volumes. Read them in this order.
 - `volumes.py` lists, pins and removes volumes.
 - `exec_sessions.py` runs commands in replicas, and `logs/` streams their output.
+- `forward_sessions.py` chooses and records the replica of a forwarded port.
 - `node_engines.py` finds a replica by its name, and the engine of its node, for these commands.
 """

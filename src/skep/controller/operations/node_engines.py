@@ -25,7 +25,7 @@ from skep.model.nodes import address_of
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Life, Member
 from skep.ports import Engine, Engines, Plugins, Reachable, can
-from skep.specs.endpoints import node_endpoint
+from skep.specs.endpoints import SshTarget, node_endpoint, ssh_endpoint
 from skep.specs.hidden_values import NO_VALUES, HiddenValues
 from skep.store.documents import SpecDocument, spec_of
 
@@ -262,6 +262,22 @@ class NodeEngines:
         if (await self._engines.engine(endpoint).info()).node_id != node.id:
             raise NoNodeEndpointError(f"{endpoint} leads to another host than node {node.name}")
         return endpoint
+
+    async def login_for_users(self, replica: Replica) -> str:
+        """Return the `ssh://` endpoint at which a user may reach a replica's host. This does not try it.
+
+        It is skep's own, or else the node's address. Raises NoNodeEndpointError for a plain Engine without SSH.
+        """
+        if replica.node is None:
+            endpoint = (await self.of_replica(replica)).endpoint
+            if not _is_ssh(endpoint):
+                raise NoNodeEndpointError(f"{replica.name} runs on an Engine that skep does not reach by SSH")
+            return endpoint
+        try:
+            return await self._ssh_endpoint(replica.cluster, replica.node)
+        except NoNodeEndpointError:
+            endpoint = await self._machine_endpoint(replica.cluster, replica.node)
+        return endpoint if _is_ssh(endpoint) else ssh_endpoint(SshTarget(address_of(replica.node)))
 
     async def has_login(self, cluster: str, node: Node) -> bool:
         """Whether skep knows an `ssh://` endpoint of a node's host. This does not try it."""

@@ -8,17 +8,15 @@ import shlex
 import shutil
 import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from skep.model.errors import SkepError, UnavailableError
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Session, Ssh, as_root, private_folder
+from skep.system.ssh.streams import BEGIN, relay, serve_connections, skip_login
 
-CHUNK_BYTES = 256 * 1024
-
-_BEGIN = "skep-engine-begins"
-_DIAL = f"echo {_BEGIN}; exec docker --host unix:///var/run/docker.sock system dial-stdio"
+_DIAL = f"echo {BEGIN}; exec docker --host unix:///var/run/docker.sock system dial-stdio"
 
 
 @asynccontextmanager
@@ -31,25 +29,18 @@ async def engine_socket(ssh: Ssh, target: SshTarget) -> AsyncIterator[Path]:
     relays: set[asyncio.Task[None]] = set()
     failures: list[SkepError] = []
 
-    async def relay(client: socket.socket) -> None:
-        with client:
-            try:
-                await ssh.open(target, command, lambda channel, session: _relay(client, channel, session))
-            except SkepError as error:
-                failures.append(error)
-
-    async def accept(listener: socket.socket) -> None:
-        while True:
-            client, _ = await asyncio.get_running_loop().sock_accept(listener)
-            relays.add(asyncio.create_task(relay(client)))
+    async def serve(client: socket.socket) -> None:
+        try:
+            await ssh.open(target, command, lambda channel, session: _relay(client, channel, session))
+        except SkepError as error:
+            failures.append(error)
 
     path = private_folder() / "engine"
     with socket.socket(socket.AF_UNIX) as listener:
         try:
             listener.bind(str(path))
             listener.listen()
-            listener.setblocking(False)
-            relays.add(asyncio.create_task(accept(listener)))
+            relays.add(asyncio.create_task(serve_connections(listener, serve)))
             yield path
         except SkepError as error:
             if failures:
@@ -65,29 +56,8 @@ async def engine_socket(ssh: Ssh, target: SshTarget) -> AsyncIterator[Path]:
 async def _relay(client: socket.socket, channel: socket.socket, session: Session) -> None:
     """Skip the login's own output, and then move bytes both ways until the Engine's side ends."""
     with channel:
-        printed = b""
-        while not printed.endswith(f"{_BEGIN}\n".encode()):
-            part = b""
-            with suppress(OSError):
-                part = await asyncio.get_running_loop().sock_recv(channel, CHUNK_BYTES)
-            if not part:
-                await asyncio.shield(session.ended)
-                raise UnavailableError(f"the builder's Docker cannot be reached: {session.stderr.strip()}")
-            printed = printed[-len(_BEGIN) :] + part
-        sending = asyncio.create_task(_copy(client, channel))
-        try:
-            await _copy(channel, client)
-        finally:
-            sending.cancel()
-            session.terminate()
-            await asyncio.wait([sending])
-
-
-async def _copy(source: socket.socket, sink: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    with suppress(OSError):
-        while part := await loop.sock_recv(source, CHUNK_BYTES):
-            await loop.sock_sendall(sink, part)
-            await asyncio.sleep(0)  # neither call yields while data keeps flowing
-    with suppress(OSError):
-        sink.shutdown(socket.SHUT_WR)
+        first = await skip_login(channel, session)
+        if first is None:
+            raise UnavailableError(f"the builder's Docker cannot be reached: {session.stderr.strip()}")
+        await relay(client, channel, first)
+    session.terminate()

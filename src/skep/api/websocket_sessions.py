@@ -1,0 +1,92 @@
+"""The parts that the WebSockets of `exec` and `forward` share: the first message, the last one, and disconnects."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+from fastapi import Response
+from starlette.websockets import WebSocket, WebSocketDisconnect
+
+from skep.api.error_body import Problem, problem_response
+from skep.api.errors import problem_of
+from skep.model.errors import DisconnectedError, Fault, InvalidError
+from skep.model.json import JsonObject
+
+START_TIMEOUT_S = 30.0
+"""Time for the client to send its first message. After that, a session has no timeout."""
+
+Message = TypeVar("Message")
+Start = TypeVar("Start")
+
+
+def upgrade_required(command: str) -> Response:
+    """The response to a plain request for the WebSocket of this command."""
+    text = f"this path requires a WebSocket: use `skep {command}`, or see docs/internals/api.md"
+    return problem_response(426, Problem(text, "UpgradeRequired"), {"Upgrade": "websocket"})
+
+
+async def serve_session(run: Callable[[WebSocket], Awaitable[JsonObject]], socket: WebSocket) -> None:
+    """Run one session on a WebSocket. `run` returns its last message.
+
+    Errors are sent as messages, because a browser cannot read the response to a failed handshake.
+    """
+    with suppress(WebSocketDisconnect, OSError):
+        await socket.accept()
+        try:
+            last = await run(socket)
+        except (DisconnectedError, WebSocketDisconnect):
+            return
+        except Exception as error:  # problem_of logs unexpected errors
+            _, problem = problem_of(error, socket.url.path)
+            last = {"type": "error", "error": problem.error, "reason": problem.reason}
+        await socket.send_json(last)
+        await socket.close()
+
+
+async def receive_start(socket: WebSocket, messages: "msgspec.json.Decoder[Message]", kind: type[Start]) -> Start:
+    """The client's first message. Raises InvalidError unless it is of this kind, and comes in time."""
+    if socket.query_params:
+        raise InvalidError([Fault("this path accepts no query parameters: send the options in the start message")])
+    try:
+        async with asyncio.timeout(START_TIMEOUT_S):
+            start = await receive(socket, messages)
+    except TimeoutError:
+        raise InvalidError([Fault(f"no start message arrived within {START_TIMEOUT_S:g} s")]) from None
+    if not isinstance(start, kind):
+        raise InvalidError([Fault('the first message must be JSON text with "type": "start"')])
+    return start
+
+
+async def receive(socket: WebSocket, messages: "msgspec.json.Decoder[Message]") -> bytes | Message:
+    """The client's next message: data, or decoded text. Raises DisconnectedError at the end."""
+    message = await socket.receive()
+    if message["type"] == "websocket.disconnect":
+        raise _disconnected(socket)
+    if message.get("text") is None:
+        return bytes(message["bytes"])
+    try:
+        return messages.decode(message["text"])
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise InvalidError([Fault(f"invalid message: {error}")]) from error
+
+
+async def while_connected(socket: WebSocket, *works: Awaitable[None]) -> None:
+    """Run all works until the first ends. Raises its error, or DisconnectedError if the connection has closed."""
+    tasks = [asyncio.ensure_future(work) for work in works]
+    try:
+        await asyncio.wait([*tasks, socket.state.closed], return_when=asyncio.FIRST_COMPLETED)
+        finished = next((task for task in tasks if task.done()), None)
+        if finished is None or isinstance(finished.exception(), WebSocketDisconnect) or socket.state.closed.done():
+            raise _disconnected(socket)
+        finished.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def _disconnected(socket: WebSocket) -> DisconnectedError:
+    closed: asyncio.Future[str] = socket.state.closed
+    return DisconnectedError(closed.result() if closed.done() else "the client disconnected")

@@ -1,0 +1,51 @@
+"""The command `forward`, which leads from a port of this computer to a port of a replica."""
+
+import asyncio
+
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.forward.container_port import ContainerPorts
+from skep.cli.forward.forwarder import Forwarder
+from skep.cli.forward.local_port import listening
+from skep.cli.forward.session import targets
+from skep.cli.values import PortPair
+from skep.installation.folder import Folder
+from skep.model.forward import ForwardTarget
+from skep.system.ssh.connections import Ssh
+
+
+def forward(client: Client, name: str, service: str, ports: PortPair | None = None) -> None:
+    """Reach a service's port from this computer, without publishing it.
+
+    skep listens on loopback until Ctrl-C, and carries each TCP connection to a running replica over your SSH login to
+    its host. If the container is replaced, new connections go to the new one.
+
+    For a database, PORT is optional. LOCAL is the same as PORT by default, and 0 chooses a free port.
+
+    \b
+    Examples:
+      skep forward shop db
+      skep forward shop db 15432:5432
+      skep forward shop web.2 8080
+    """
+    workload = _workload(name.removeprefix("stack/"), service)
+    logins = {host.address: host.target for host in Folder.open(None).hosts()} if client.installation else {}
+    later = targets(client, workload, ports.remote if ports else 0)
+    first = next(later)
+    assert isinstance(first, ForwardTarget)
+
+    async def run() -> None:
+        ssh = Ssh()
+        try:
+            with listening(ports.local if ports else first.port, first.port) as listeners:
+                await Forwarder(ContainerPorts(ssh, logins), listeners).run(first, later)
+        finally:
+            await ssh.close()
+
+    asyncio.run(run())
+
+
+def _workload(stack: str, service: str) -> str:
+    if not stack or not service or "/" in stack + service:
+        raise CommandError("name a stack and one of its services, as in `skep forward shop db`")
+    return f"{stack}_{service}"

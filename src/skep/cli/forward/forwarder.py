@@ -1,0 +1,91 @@
+"""Carries each local connection to the current target."""
+
+import asyncio
+import socket
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+
+from skep.cli.errors import CommandError
+from skep.cli.forward.container_port import ContainerPorts, PortClosedError, place_of
+from skep.cli.forward.local_port import LOOPBACK
+from skep.cli.output import flush, plain, say
+from skep.model.errors import SkepError
+from skep.model.forward import ForwardTarget
+from skep.system.ssh.streams import serve_connections
+
+WAIT_S = 60.0
+"""How long a new connection waits for a container that is being replaced."""
+
+RETRY_S = 1.0
+
+
+class Forwarder:
+    """Serves the listeners. Open connections do not depend on the server, so they outlast a change of leader."""
+
+    def __init__(self, ports: ContainerPorts, listeners: Sequence[socket.socket]) -> None:
+        self._ports = ports
+        self._listeners = listeners
+        self._target: ForwardTarget | None = None
+        self._last_state = ""
+
+    async def run(self, first: ForwardTarget, later: Iterator[ForwardTarget | CommandError]) -> None:
+        """Forward until cancelled, or until `later` raises. Raises a SkepError if the first target is out of reach."""
+        await self._ports.check(first)
+        self._target = first
+        port = self._listeners[0].getsockname()[1]
+        say(plain(f"Forwarding {LOOPBACK}:{port} to {place_of(first)}. Press Ctrl-C to stop."))
+        flush()
+        async with asyncio.TaskGroup() as tasks:
+            for listener in self._listeners:
+                tasks.create_task(serve_connections(listener, self._serve))
+            while True:
+                self._follow(await _next(later))
+
+    def _follow(self, news: ForwardTarget | CommandError) -> None:
+        if isinstance(news, ForwardTarget):
+            self._target = news
+            self._tell(f"new connections go to {place_of(news)}")
+        else:
+            self._target = None
+            self._tell(f"new connections wait: {news}")
+
+    async def _serve(self, client: socket.socket) -> None:
+        with suppress(OSError):  # the client may have left
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        deadline_s = time.monotonic() + WAIT_S
+        while time.monotonic() < deadline_s:
+            try:
+                if self._target:
+                    await self._ports.carry(self._target, client)
+                    return
+            except PortClosedError as error:
+                self._tell(f"new connections wait: {error}")
+            except SkepError as error:
+                CommandError(str(error)).show()
+                return
+            await asyncio.sleep(RETRY_S)
+        CommandError(f"closed a connection that had waited for {WAIT_S:g} s").show()
+
+    def _tell(self, state: str) -> None:
+        """Print a state, unless it is unchanged."""
+        if state != self._last_state:
+            self._last_state = state
+            CommandError(state).show()
+
+
+async def _next(items: Iterator[ForwardTarget | CommandError]) -> ForwardTarget | CommandError:
+    """Wait for the next item on a daemon thread. One of `asyncio.to_thread` would hold up the exit after Ctrl-C."""
+    result: Future[ForwardTarget | CommandError] = Future()
+    result.set_running_or_notify_cancel()
+
+    def read() -> None:
+        try:
+            result.set_result(next(items))
+        except Exception as error:
+            result.set_exception(error)
+
+    threading.Thread(target=read, daemon=True).start()
+    return await asyncio.wrap_future(result)
