@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-from skep.model.json import JsonObject, list_at, number_at, value_at
+from skep.model.json import Json, JsonObject, list_at, number_at, value_at
 
 PROXY_PORTS = (80, 443)
 """The TCP ports on which a site's proxy answers."""
@@ -20,9 +20,23 @@ class OpenPort(NamedTuple):
 
 def open_ports(body: JsonObject) -> Iterator[OpenPort]:
     """The ports that a service spec publishes."""
-    for port in list_at(body, "EndpointSpec", "Ports"):
-        protocol = str(value_at(port, "Protocol") or "tcp").lower()
-        yield OpenPort(str(body.get("Name")), protocol, number_at(port, "PublishedPort"))
+    return (_open_port(body, port) for port in list_at(body, "EndpointSpec", "Ports"))
+
+
+def mesh_ports(body: JsonObject) -> Iterator[OpenPort]:
+    """The ports that a service spec publishes through the routing mesh, which hides the visitors' addresses."""
+    ports = list_at(body, "EndpointSpec", "Ports")
+    return (_open_port(body, port) for port in ports if str(value_at(port, "PublishMode")).lower() != "host")
+
+
+def _open_port(body: JsonObject, port: Json) -> OpenPort:
+    protocol = str(value_at(port, "Protocol") or "tcp").lower()
+    return OpenPort(str(body.get("Name")), protocol, number_at(port, "PublishedPort"))
+
+
+def forward_advice(stack: str, service: str, port: int | str) -> str:
+    """The sentence that names the way to a port of a container without publishing it."""
+    return f"To connect from your computer, run `skep forward {stack} {service} {port}`"
 
 
 def ports_text(ports: Iterable[OpenPort]) -> str:

@@ -117,14 +117,24 @@ def test_one_line_lists_the_ports_that_are_left_out() -> None:
     others = {"cache": {"image": "redis", "ports": ["6380:6379"]}}
     [line] = warnings(read({**DOMAIN, "ports": ["3000:3000", "127.0.0.1:9:9"]}, others=others))
     assert ": 6380 of cache; 9, 3000 of web." in line
+    assert "`skep forward shop cache 6379`" in line
     assert line.endswith("`{target: 6379, published: 6380, mode: ingress}`")
 
 
 def test_an_open_database_gets_a_warning_beside_the_list() -> None:
     others = {"db": {"image": "postgres:17", "ports": ["5432:5432"]}}
-    note, warning = map(str, port_remarks(read({"ports": ["222:22"]}, others=others, defaults=OLD_DEFAULTS).spec))
+    note, _, warning = map(str, port_remarks(read({"ports": ["222:22"]}, others=others, defaults=OLD_DEFAULTS).spec))
     assert note == "ports open to everybody who can reach the hosts: 5432 of shop_db; 222 of shop_web"
     assert warning.startswith("warning: a database is open to everybody, even behind ufw: 5432 of shop_db. Remove")
+    assert warning.endswith("`skep forward shop db 5432`")
+
+
+def test_only_ports_of_the_routing_mesh_are_said_to_hide_visitors() -> None:
+    direct = {"target": 587, "published": 587, "mode": "host"}
+    _, note = map(str, port_remarks(read({"ports": ["25:25", "53:53/udp", direct]}).spec))
+    assert "a private address, and IPv6 may hang, at 25, 53/udp of shop_web." in note
+    assert "`mode: host`" in note
+    assert len(port_remarks(read({"ports": [direct]}).spec)) == 1
 
 
 def test_a_projects_own_proxy_gets_one_error_whose_edit_works() -> None:

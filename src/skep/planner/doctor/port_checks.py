@@ -6,7 +6,7 @@ from skep.model.database_images import is_data_store
 from skep.model.doctor import Check, CheckResult, Finding
 from skep.model.engine import Service
 from skep.model.json import list_at, value_at
-from skep.model.open_ports import open_ports, ports_text
+from skep.model.open_ports import forward_advice, open_ports, ports_text
 from skep.model.spec import WorkloadSpec
 from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.ports import CLOSING_ADVICE, OPEN, OPEN_DATABASE
@@ -25,7 +25,8 @@ def port_findings(services: Sequence[Service], workloads: Sequence[WorkloadSpec]
     databases = (service for service in services if service.name in dumped or is_data_store(image_of(service.spec)))
     if ports := [port for service in databases for port in open_ports(service.spec)]:
         detail = f"{OPEN_DATABASE}: {ports_text(ports)}"
-        yield Finding(Check.PORTS, CheckResult.WARNING, detail, f"remove {CLOSING_ADVICE}")
+        advice = f"remove {CLOSING_ADVICE}. {forward_advice('STACK', 'SERVICE', 'PORT')}"
+        yield Finding(Check.PORTS, CheckResult.WARNING, detail, advice)
     yield from _address_findings(services, workloads)
 
 

@@ -4,7 +4,8 @@ from collections.abc import Iterable
 
 from skep.model.database_images import is_data_store
 from skep.model.domains import PROXY_NETWORK
-from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
+from skep.model.json import list_at, number_at
+from skep.model.open_ports import PROXY_PORTS, OpenPort, forward_advice, mesh_ports, open_ports, ports_text
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.model.stack import StackOrigin, StackService
@@ -17,14 +18,29 @@ CLOSING_ADVICE = "the entry from `ports`, since other services need no published
 
 
 def port_remarks(stack: StackSpec) -> list[Remark]:
-    """A note with all published ports of a stack, and a warning with those of its databases."""
+    """Notes with all published ports of a stack and those that hide visitors, and a warning for each open database."""
     services = stack.contents.services
     remarks = []
     if ports := [port for service in services for port in open_ports(service.body)]:
         remarks.append(Remark(f"ports {OPEN}: {ports_text(ports)}"))
-    if ports := [port for service in filter(_is_database, services) for port in open_ports(service.body)]:
-        remarks.append(Remark.warning(f"{OPEN_DATABASE}: {ports_text(ports)}. Remove {CLOSING_ADVICE}"))
-    return remarks
+    if ports := [port for service in services if not _is_database(service) for port in mesh_ports(service.body)]:
+        remarks.append(Remark(_mesh_text(ports)))
+    databases = (service for service in services if _is_database(service) and any(open_ports(service.body)))
+    return [*remarks, *(_database_warning(stack.name, service) for service in databases)]
+
+
+def _mesh_text(ports: Iterable[OpenPort]) -> str:
+    return (
+        f"every visitor seems to have a private address, and IPv6 may hang, at {ports_text(ports)}. "
+        "For an allow-list or a mail server, give the port `mode: host`"
+    )
+
+
+def _database_warning(stack: str, service: StackService) -> Remark:
+    target = number_at(list_at(service.body, "EndpointSpec", "Ports")[0], "TargetPort")
+    ports = ports_text(open_ports(service.body))
+    advice = forward_advice(stack, service.name, target)
+    return Remark.warning(f"{OPEN_DATABASE}: {ports}. Remove {CLOSING_ADVICE}. {advice}")
 
 
 def _is_database(service: StackService) -> bool:

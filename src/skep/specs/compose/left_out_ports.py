@@ -7,9 +7,8 @@ from ipaddress import ip_address
 
 from skep.model.database_images import is_data_store
 from skep.model.domains import PROXY_NETWORK
-from skep.model.open_ports import PROXY_PORTS, OpenPort, ports_text
+from skep.model.open_ports import PROXY_PORTS, OpenPort, forward_advice, ports_text
 from skep.specs.compose.bodies import Namespace, is_external
-from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
 _OTHER_ADDRESS = (
@@ -35,7 +34,7 @@ def leave_out_ports(namespace: Namespace) -> None:
         if "ports" in service:
             service["ports"] = kept
     if left_out:
-        _note(left_out, report)
+        _note(left_out, namespace)
 
 
 def _defines_proxy(namespace: Namespace) -> bool:
@@ -58,9 +57,13 @@ def _is_needless(port: Section, service: Section) -> bool:
         return False
     if _protocol(port) != "tcp":
         return "domain" in own and _is_http3(port, service)
-    if "database" in own or is_data_store(service.get("image", "")):
+    if _is_database(service):
         return True
     return "domain" in own and (port.get("target") == own.get("port") or port["published"] in PROXY_PORTS)
+
+
+def _is_database(service: Section) -> bool:
+    return "database" in service.section(EXTENSION) or is_data_store(service.get("image", ""))
 
 
 def _is_http3(port: Section, service: Section) -> bool:
@@ -69,14 +72,27 @@ def _is_http3(port: Section, service: Section) -> bool:
     return port["published"] in PROXY_PORTS and port["published"] in over_tcp
 
 
-def _note(left_out: dict[OpenPort, Section], report: Report) -> None:
+def _note(left_out: dict[OpenPort, Section], namespace: Namespace) -> None:
     """List the ports. The example of a kept one avoids the proxy's ports, which would be refused."""
     first, entry = next(iter(left_out.items()))
     published = "PORT" if first.number in PROXY_PORTS else first.number
     protocol = "" if first.protocol == "tcp" else f", protocol: {first.protocol}"
     example = f"{{target: {entry.get('target', 'PORT')}, published: {published}{protocol}, mode: ingress}}"
-    report.note(
+    namespace.report.note(
         entry.place,
         f"ports left out, because a Swarm would open them to everybody: {ports_text(left_out)}. "
-        f"Other services and an x-skep.domain do not need them. To keep one, write it like `{example}`",
+        f"Other services and an x-skep.domain do not need them. {_way_in(left_out, namespace)}"
+        f"To keep one, write it like `{example}`",
     )
+
+
+def _way_in(left_out: dict[OpenPort, Section], namespace: Namespace) -> str:
+    """The sentence with `skep forward` for a database's port, or else one on loopback. Empty if there is neither."""
+    services = namespace.project.section("services")
+    over_tcp = [port for port in left_out if port.protocol == "tcp"]
+    wanted = [port for port in over_tcp if _is_database(services[port.service])]
+    wanted += (port for port in over_tcp if _is_on_loopback(left_out[port]))
+    if not wanted:
+        return ""
+    target = left_out[wanted[0]].get("target", "PORT")
+    return f"{forward_advice(namespace.stack, wanted[0].service, target)}. "
