@@ -52,11 +52,11 @@ _DIAL = """
 nsenter --net --target "$pid" env -i PATH="$PATH" docker --host "tcp://$address" system dial-stdio <&0 &
 dial=$!
 tail --pid=$dial -f /dev/null &
-wait -n
-kill $dial $! 2>/dev/null
+wait -n || kill -KILL $dial 2>/dev/null
+kill $! 2>/dev/null
 wait $dial
 """
-"""`tail` ends when sshd closes the output. Docker's client alone would stay as long as a busy server is quiet."""
+"""`tail` fails when sshd closes the output. Docker's client would wait for a busy server, and ignores SIGTERM."""
 
 
 class PortClosedError(CommandError):
