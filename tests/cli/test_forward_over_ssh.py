@@ -17,7 +17,6 @@ from skep.controller.operations.forward_sessions import Hold
 from skep.model.forward import ForwardTarget
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
-from tests.cli.shell import run_skep
 from tests.cli.ssh_host import SshHost, ssh_host
 from tests.e2e.skep import SKEP
 from tests.e2e.waiting import eventually
@@ -121,6 +120,7 @@ def test_no_process_stays_although_the_server_never_closes(
 
 def test_a_closed_port_is_an_error_that_names_the_open_ones(server: Running, host: SshHost) -> None:
     replace_program(host, "ss", "printf 'LISTEN 0 1 %s 0.0.0.0:0\\n' 127.0.0.11:7 '[::]:80' 0.0.0.0:80 '*:443'")
-    result = run_skep("forward", "shop", "db", "0:5432", "--socket", str(server.path))
-    assert result.err.endswith("of shop_db.1 on node-1: nothing listens there (open TCP ports: 80 443)\n")
-    assert result.code == 1
+    command = [SKEP, "forward", "shop", "db", "0:5432", "--socket", server.path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    assert done.stderr.endswith("of shop_db.1 on node-1: nothing listens there (open TCP ports: 80 443)\n")
+    assert done.returncode == 1

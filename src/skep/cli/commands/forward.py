@@ -1,6 +1,7 @@
 """The command `forward`, which leads from a port of this computer to a port of a replica."""
 
 import asyncio
+from contextlib import suppress
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
@@ -42,7 +43,12 @@ def forward(client: Client, name: str, service: str, ports: PortPair | None = No
         finally:
             await ssh.close()
 
-    asyncio.run(run())
+    try:
+        asyncio.run(run())
+    finally:
+        # Left to Python's exit, closing the WebSocket would wait forever for its thread.
+        with suppress(ValueError):  # a daemon thread is reading it, and ends with the process
+            later.close()
 
 
 def _workload(stack: str, service: str) -> str:

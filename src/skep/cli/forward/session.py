@@ -3,7 +3,7 @@
 import json
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing
 from http import HTTPStatus
 from typing import Any
@@ -27,7 +27,7 @@ class _NoTargetError(CommandError):
     """The service exists, but the server can name no replica now."""
 
 
-def targets(client: Client, name: str, port: int) -> Iterator[ForwardTarget | CommandError]:
+def targets(client: Client, name: str, port: int) -> Generator[ForwardTarget | CommandError, None, None]:
     """Yield each new target of a workload, and in between the reasons why there is none. The first item is a target.
 
     Raises CommandError if the first session fails, and later if waiting cannot help.
