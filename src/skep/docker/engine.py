@@ -24,7 +24,6 @@ from skep.docker.connection import (
     filters_query,
     json_values,
 )
-from skep.docker.data_path import read_data_path
 from skep.docker.data_volumes import DockerDataVolumes
 from skep.docker.decode import (
     ContainerAnswer,
@@ -346,7 +345,7 @@ class SwarmCalls:
         """Force a new cluster from this manager's state.
 
         Requires a manager: an engine outside a Swarm would initialise a new one. The manager keeps its address, so
-        that the nodes can still find it. Docker erases the data path's address unless the request repeats it.
+        that the nodes can still find it. Its listen and data-path addresses are lost, since the API does not show them.
         """
         what = "recover the Swarm from one manager"
         swarm = (await self._http.read(what, "info", InfoAnswer)).swarm
@@ -354,7 +353,6 @@ class SwarmCalls:
             raise RejectedError(f"could not {what} on {self._http.endpoint}: the engine is not a manager")
         port = swarm.own_address.rpartition(":")[2]
         addresses = {"ListenAddr": f"0.0.0.0:{port}", "AdvertiseAddr": swarm.own_address}
-        addresses["DataPathAddr"] = await read_data_path(self._http)
         await self._http.act(what, "POST", "swarm/init", body={**addresses, "ForceNewCluster": True})
 
     async def swarm_labels(self) -> SwarmLabels:

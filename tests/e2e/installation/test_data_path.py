@@ -4,11 +4,9 @@ import json
 
 import pytest
 
-from skep.docker.engine import DockerEngine
 from skep.installation.hosts.scripts import RECOVER_SWARM, script
 from tests.e2e.laptop import Laptop
 from tests.e2e.waiting import eventually
-from tests.engines.host import host_engine
 from tests.engines.ssh_hosts import SshHost
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -45,8 +43,6 @@ def test_the_survivor_and_the_rejoined_hosts_keep_their_data_path(laptop: Laptop
         host.docker("swarm", "leave", "--force")
         host.stop()
     eventually(lambda: survivor.call("docker node ls").returncode, 1, poll_s=1)
-    # A server without an installation reads the address from here.
-    assert data_path(survivor) in survivor.docker("network", "inspect", "--verbose", "ingress")
 
     laptop.skep("recover", "--yes")
     assert saved(survivor) == before
@@ -56,21 +52,6 @@ def test_the_survivor_and_the_rejoined_hosts_keep_their_data_path(laptop: Laptop
         host.run(f"ip address add {data_path(host)}/24 dev eth0")
     laptop.install()
     assert [saved(host)["DataPathAddr"] for host in lost] == [data_path(host) for host in lost]
-
-
-async def test_a_recovery_through_the_api_keeps_the_data_path() -> None:
-    address = "198.18.7.1"
-    with host_engine() as host:
-        host.inside("ip", "address", "add", f"{address}/32", "dev", "lo")
-        host.docker("swarm", "init", "--advertise-addr=127.0.0.1", f"--data-path-addr={address}")
-        eventually(lambda: address in host.docker("network", "inspect", "--verbose", "ingress"), True)
-        engine = DockerEngine(host.endpoint)
-        try:
-            await engine.recover_swarm()
-        finally:
-            await engine.close()
-        root = host.docker("info", "--format={{.DockerRootDir}}")
-        assert json.loads(host.inside("cat", f"{root}/swarm/docker-state.json"))["DataPathAddr"] == address
 
 
 def test_autolock_is_refused_because_docker_would_stop_the_manager(laptop: Laptop) -> None:

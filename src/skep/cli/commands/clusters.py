@@ -152,7 +152,7 @@ def _recovery(view: View) -> list[str]:
         "- workers, services, networks, secrets and configs stay, and containers on workers keep running",
         f"- containers of services on {manager} are replaced",
         f"- the last changes are lost if {manager} did not receive them",
-        "- a --listen-addr becomes 0.0.0.0, and a --data-path-addr stays only if the network ingress shows it",
+        "- a --data-path-addr or --listen-addr is lost: to keep it, use docker swarm init --force-new-cluster instead",
         "- with autolock, the recovery fails and stops the manager, until you restart Docker and unlock it",
         "If a lost manager still has its disk, start its machine instead: the Swarm then recovers by itself.",
         f"Nothing was changed. To recover, run: skep recover {cluster} --from {manager} --yes",
