@@ -45,9 +45,10 @@ async def test_a_host_that_has_gone_off_loses_no_link(network: FakeHosts) -> Non
     assert await lost_links(network.hosts.values(), [THERE, BACK]) == []
 
 
-async def test_a_probe_that_cannot_run_confirms_no_link(network: FakeHosts) -> None:
+async def test_a_probe_that_cannot_run_is_an_error(network: FakeHosts) -> None:
     def fail(address: str, *_: str) -> None:
         raise RejectedError(f"{address}: cannot fork")
 
     network.hook = fail
-    assert await lost_links(network.hosts.values(), [THERE, BACK]) == [THERE, BACK]
+    with pytest.raises(RejectedError, match="cannot fork"):
+        await working_links(network.hosts.values())

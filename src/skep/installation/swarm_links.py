@@ -1,10 +1,10 @@
 """Tests whether a change on the hosts has cut a link between the nodes of their Swarm."""
 
-import asyncio
 from collections.abc import Collection
+from contextlib import suppress
 
-from skep.installation.hosts.host import Host
-from skep.model.errors import RejectedError, UnavailableError
+from skep.installation.hosts.host import Host, on_each_host
+from skep.model.errors import UnavailableError
 from skep.model.swarm_links import SwarmLink
 
 ATTEMPTS = 2
@@ -29,16 +29,13 @@ async def lost_links(hosts: Collection[Host], before: Collection[SwarmLink]) -> 
 
 
 async def _links_by_host(hosts: Collection[Host]) -> dict[str, frozenset[SwarmLink]]:
-    """The working links of each host that SSH reaches, by its address. A probe that fails has shown none."""
+    """The working links of each host that SSH reaches, by address. Raises RejectedError if a probe cannot run."""
+    by_address = {host.address: host for host in hosts}
     found: dict[str, frozenset[SwarmLink]] = {}
 
-    async def probe(host: Host) -> None:
-        try:
-            found[host.address] = await host.swarm_links()
-        except RejectedError:
-            found[host.address] = frozenset()
-        except UnavailableError:
-            return
+    async def probe(address: str) -> None:
+        with suppress(UnavailableError):
+            found[address] = await by_address[address].swarm_links()
 
-    await asyncio.gather(*map(probe, hosts))
+    await on_each_host(by_address, probe)
     return found
