@@ -49,9 +49,9 @@ class SshHost:
 
     @property
     def ipv6_address(self) -> str:
-        """Only in a network with IPv6. It may change at a boot."""
-        template = "{{range .NetworkSettings.Networks}}{{.GlobalIPv6Address}}{{end}}"
-        return self.network.engine.docker("inspect", f"--format={template}", self.container)
+        """Empty in a network without IPv6. No other host ever gets it, so the neighbours' caches stay right."""
+        prefix = self.network.ipv6_prefix
+        return prefix + self.address.rpartition(".")[2] if prefix else ""
 
     @property
     def host_key(self) -> str:
@@ -161,7 +161,8 @@ class SshHost:
         network = self.network
         place = (f"--name={self.container}", f"--hostname={self.name}", f"--net={network.name}", f"--ip={self.address}")
         given = (f"--volume={self._seed}:/seed:ro", network.repository, f"--add-host={hub.NAME}:{network.subnet}.1")
-        options = (*system.options, *place, *given, network.new_disk())
+        ipv6 = (f"--ip6={self.ipv6_address}",) if self.ipv6_address else ()
+        options = (*system.options, *place, *ipv6, *given, network.new_disk())
         network.engine.docker("create", *options, network.image(system), "sh", "-ec", system.boot)
         self.start()
 
@@ -177,6 +178,7 @@ class SshHosts:
     debian: Debian
     hub: hub.Hub
     disk_size: str
+    ipv6_prefix: str = ""
     hosts: list[SshHost] = field(default_factory=list)
 
     @property
@@ -275,12 +277,13 @@ def ssh_hosts(engine: HostEngine, disk_size: str = "", *, has_ipv6: bool = False
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ssh-", dir=engine.folder)))
         stack.callback(unmount_below, folder)
         subnet = next(_SUBNETS)
-        ipv6 = ("--ipv6", f"--subnet=fd00:{subnet.replace('.', ':')}::/64") if has_ipv6 else ()
+        ipv6_prefix = f"fd00:{subnet.replace('.', ':')}::" if has_ipv6 else ""
+        ipv6 = ("--ipv6", f"--subnet={ipv6_prefix}/64") if has_ipv6 else ()
         engine.docker("network", "create", f"--subnet={subnet}.0/24", *ipv6, folder.name)
         stack.callback(_remove_network, engine, folder.name)
         registry = stack.enter_context(hub.hub(engine, f"{subnet}.1", folder / "hub"))
         registry.publish(_example_image(engine))
-        hosts = SshHosts(engine, folder, subnet, debian(), registry, disk_size)
+        hosts = SshHosts(engine, folder, subnet, debian(), registry, disk_size, ipv6_prefix)
         _make_user(hosts)
         yield hosts
 
