@@ -146,7 +146,8 @@ def _shop_images(engine: HostEngine) -> Iterator[str]:
 
 def _write_folder(laptop: Laptop, outside: Internet) -> None:
     laptop.init("--https", "ops@example.test")
-    laptop.write("skep.toml", _SETTINGS)
+    defaults = (laptop.folder / "skep.toml").read_text().partition("\n[")[0]  # with the firewall, if this skep has one
+    laptop.write("skep.toml", defaults + _SETTINGS)
     secrets = {
         "alerts": outside.alerts.url,
         "heartbeat": outside.heartbeats.url,
