@@ -19,6 +19,7 @@ from skep.cli.command_table import (
     WAITS,
     WHY,
 )
+from skep.cli.folder_option import folder_option
 from skep.cli.parameters import Command
 from skep.cli.parser import TableCommand, summary
 
@@ -54,6 +55,7 @@ def _blocks() -> Iterator[str]:
     yield "[Command line](cli.md) explains how commands find the server, wait, exit and print."
     yield _table("Task | Commands", (f"{task} | {', '.join(map(_link, names))}" for task, names in TASKS.items()))
     yield from ("## Common options", "Each command below names those that it takes.", _options(COMMON))
+    yield from ("Every command takes this option, before or after its name:", _options([folder_option()]))
     yield from ("## Connection options", "These apply to the commands that talk to a server.", _options(CONNECTION))
     for task, names in TASKS.items():
         yield f"## {task}"

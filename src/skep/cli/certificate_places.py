@@ -3,7 +3,6 @@
 import os
 import sys
 from contextlib import suppress
-from pathlib import Path
 
 from skep.certificates.folder import CertificateFolder
 from skep.cli.client import Client
@@ -40,7 +39,7 @@ def ca_installation(named: str | None, *, for_new_ca: bool = False) -> Folder | 
         with suppress(SkepError):
             path = absolute(named)
             is_first = for_new_ca and not CertificateFolder(path).has_ca()
-            if path.name == CERTS and (has_ca(owner := Folder.open(path.parent)) or is_first):
+            if path.name == CERTS and (has_ca(owner := Folder.at(path.parent)) or is_first):
                 return owner
         return None
     around = _installation_here()
@@ -52,12 +51,12 @@ def ca_installation(named: str | None, *, for_new_ca: bool = False) -> Folder | 
 
 def installation_of(client: Client) -> Folder | None:
     """The installation that has chosen the client's servers, or None."""
-    return Folder.find(Path()) if client.installation else None
+    return Folder.selected() if client.installation else None
 
 
 def _installation_here() -> Folder | None:
-    """The installation around the working directory, unless a variable names the state directory."""
-    return None if os.environ.get("SKEP_STATE_DIR") else Folder.find(Path())
+    """The selected installation, unless a variable names the state directory."""
+    return None if os.environ.get("SKEP_STATE_DIR") else Folder.selected()
 
 
 def note(*lines: str) -> None:

@@ -528,9 +528,6 @@ ON_INSTALLATION = (
     *ASKING,
 )
 SECRET = argument("name", metavar="NAME", completes="secret")
-SECRETS_FOLDER = option(
-    "path", "-C", "--folder", metavar="FOLDER", completes="file", help="The installation. [default: here or above]"
-)
 
 COMMANDS = (
     Command(
@@ -576,7 +573,7 @@ COMMANDS = (
     Command(
         "build",
         "build:build",
-        [argument("stack", metavar="[STACK]", required=False, completes="stack"), SECRETS_FOLDER],
+        [argument("stack", metavar="[STACK]", required=False, completes="stack")],
         client=False,
     ),
     Command("resume", "resume:resume", [*ASKING]),
@@ -600,14 +597,13 @@ COMMANDS = (
             argument("extra", metavar="", many=True, required=False),  # Click's own error would print a value
             switch("replace", "--replace", help="Overwrite the secret, and keep its previous file."),
             switch("raw", "--raw", help="Keep the line end of a single line."),
-            SECRETS_FOLDER,
         ],
         client=False,
     ),
     Command(
         "secret get",
         "secrets:get",
-        [SECRET, switch("previous", "--previous", help="Print the last replaced or removed value."), SECRETS_FOLDER],
+        [SECRET, switch("previous", "--previous", help="Print the last replaced or removed value.")],
         client=False,
     ),
     Command(
@@ -616,13 +612,12 @@ COMMANDS = (
         [
             argument("stack", metavar="STACK"),
             switch("replace", "--replace", help="Overwrite the stack's secret, and keep its previous file."),
-            SECRETS_FOLDER,
         ],
         client=False,
     ),
-    Command("secret ls", "secrets:ls", [SECRETS_FOLDER, OUTPUT], client=False),
-    Command("secret rm", "secrets:rm", [SECRET, SECRETS_FOLDER], client=False),
-    Command("secret rotate-key", "rotate_key:rotate_key", [*ASKING, SECRETS_FOLDER], client=False),
+    Command("secret ls", "secrets:ls", [OUTPUT], client=False),
+    Command("secret rm", "secrets:rm", [SECRET], client=False),
+    Command("secret rotate-key", "rotate_key:rotate_key", [*ASKING], client=False),
     Command(
         "apply",
         "apply:apply",

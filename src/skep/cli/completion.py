@@ -24,7 +24,7 @@ def complete_names(kind: str, begun: str, values: Mapping[str, Any]) -> list[str
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
         if kind == "secret":
-            return _secret_names(values.get("path"), begun)
+            return _secret_names(begun)
         with closing(find_client(values)) as client:
             client.on_stale = lambda _: None
             client.stop_prompts()
@@ -45,10 +45,10 @@ def complete_names(kind: str, begun: str, values: Mapping[str, Any]) -> list[str
         return []
 
 
-def _secret_names(path: str | None, begun: str) -> list[str]:
+def _secret_names(begun: str) -> list[str]:
     from skep.installation import folder, secrets  # noqa: PLC0415 - every command loads this module
 
-    return [name for name in secrets.secret_names(folder.Folder.open(path)) if name.startswith(begun)]
+    return [name for name in secrets.secret_names(folder.Folder.open()) if name.startswith(begun)]
 
 
 def _names(client: Client, kind: str) -> list[str]:

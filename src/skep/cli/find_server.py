@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
@@ -10,8 +9,8 @@ from skep.cli.errors import CommandError
 from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
 from skep.cli.tls_client import TlsClient
-from skep.installation.marker import find_marker
-from skep.model.errors import SkepError
+from skep.installation.selection import FOLDER_FLAG, selected_marker
+from skep.model.errors import NotFoundError, SkepError
 from skep.specs.endpoints import SshTarget, ssh_endpoint
 from skep.system import server_socket
 
@@ -53,7 +52,7 @@ def _server(name: str, cert_path: str) -> Client:
 def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:
     """The client for a command's connection options. Any flag overrides SKEP_SERVER, which overrides SKEP_SOCKET.
 
-    If no flag or variable names a target, an installation around the working directory does.
+    If no flag or variable names a target, the selected installation does.
     """
     servers = options.get("server")
     socket = options.get("socket")
@@ -61,6 +60,8 @@ def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.envi
     if servers is not None and (socket or folder):
         raise CommandError(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
     if servers is None and not socket and not folder:
+        if FOLDER_FLAG.path is not None and (installed := _servers_of_folder()):
+            return installed
         servers = environ.get("SKEP_SERVER") or None
     if servers is None:
         is_named = socket is not None or folder is not None or any(map(environ.get, LOCAL_VARIABLES))
@@ -71,13 +72,15 @@ def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.envi
 
 
 def _servers_of_folder() -> Client | None:
-    """The client for the managers of the installation around the working directory. None outside one."""
+    """The client for the managers of the selected installation. None without one."""
     try:
-        if (found := find_marker(Path())) is None:
+        if (found := selected_marker()) is None:
             return None
         from skep.installation.managers import manager_logins  # noqa: PLC0415 - the reader of YAML
 
         logins = manager_logins(*found)
+    except NotFoundError:
+        raise
     except SkepError as error:
         raise CommandError(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
     path, marker = found

@@ -5,7 +5,6 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Any
 
 import click
@@ -17,7 +16,7 @@ from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
-from skep.installation.marker import find_marker
+from skep.installation.selection import FOLDER_FLAG, selected_marker
 from skep.model.errors import SkepError, leaf_errors
 
 INTERRUPTED = 130
@@ -59,6 +58,8 @@ def _run(arguments: list[str]) -> int:
         causes = "; ".join(f"{type(cause).__name__}: {cause}" for cause in leaf_errors(error))
         sys.stderr.write(f"skep: internal error: {causes}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
+    finally:
+        FOLDER_FLAG.path = None
 
 
 def _misplaced_server(context: click.Context) -> click.UsageError:
@@ -107,6 +108,8 @@ def _exit_code_of(command: Command, act: Callable[[], int | None]) -> int:
 
 def _call(command: Command, values: dict[str, Any]) -> int | None:
     """Call the command's function, with a client if its row asks for one."""
+    if FOLDER_FLAG.path is not None:
+        selected_marker()  # a wrong -C is an error, also for a command that would not look at it
     if not command.client:
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
@@ -132,7 +135,7 @@ def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:
             f"{RUN_THERE} For this host, pass --state-dir or unset SKEP_SERVER."
         )
     with suppress(SkepError):
-        if found := find_marker(Path()):
+        if found := selected_marker():
             CommandError(
                 f"note: `skep {command.name}` works on this computer, not on the installation {found[1].name}"
             ).show()

@@ -12,7 +12,7 @@ from skep.specs.compose.builds import ServiceBuild
 
 def old_build_warnings(root: Path, builds: Sequence[ServiceBuild]) -> list[str]:
     """The warnings for one stack's builds that are not known to be current. `root` is the installation's folder."""
-    folder = Folder.open(str(root))
+    folder = Folder.at(root)
     try:
         digest = Secrets.unlock(folder).key.digest
     except RefusedError:  # a stack without secrets deploys without the key

@@ -6,6 +6,7 @@ import click
 
 import skep
 from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, STACK_TASKS, TASKS
+from skep.cli.folder_option import folder_option
 from skep.cli.parameters import Command
 
 HELP_WORDS = {
@@ -91,7 +92,7 @@ class TableCommand(click.Command):
         self.row = row
         super().__init__(
             row.path[-1],
-            params=[*row.parameters, *(CONNECTION if row.client else ())],
+            params=[*row.parameters, *(CONNECTION if row.client else ()), folder_option(hidden=row.settings)],
             callback=lambda **values: (row, {**values, **self._passed}),
             help=_help(row),
         )
@@ -231,5 +232,8 @@ def _cli() -> None:
 
 
 cli = click.command(
-    cls=TableGroup, path=(), context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
+    cls=TableGroup,
+    path=(),
+    params=[folder_option()],
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )(_cli)

@@ -13,6 +13,7 @@ from skep.cli.output import plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
 from skep.installation.marker import find_marker
+from skep.installation.selection import selected_marker
 from skep.model.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError
@@ -63,7 +64,7 @@ def load_stack(
             _working_directory(),
             os.path.exists,
             lambda path: _secret(files[0], path),
-            lambda: bool(find_marker(Path()) or find_marker(Path(files[0]).parent)),
+            lambda: bool(selected_marker() or find_marker(Path(files[0]).parent)),
             stack_folder=home,
             records=partial(_records, home) if home else None,
             env_secret=lambda path: _env_secret(files[0], path),

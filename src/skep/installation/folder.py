@@ -7,6 +7,7 @@ from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
 from skep.installation.marker import Marker, damaged, find_marker, read_marker
+from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder, selected_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, RejectedError
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
@@ -40,17 +41,28 @@ class Folder:
         return cls(*found) if found else None
 
     @classmethod
-    def open(cls, path: Path | str | None) -> "Folder":
-        """The installation at `path`, or for None the one around the working directory. Raises NotFoundError."""
-        if path is None and (folder := cls.find(Path())):
-            return folder
-        if path is not None and (marker := read_marker(Path(path))):
+    def selected(cls) -> "Folder | None":
+        """The installation of this command, if any. Raises as `selected_marker` does."""
+        found = selected_marker()
+        return cls(*found) if found else None
+
+    @classmethod
+    def at(cls, path: Path | str) -> "Folder":
+        """The installation at exactly this path. Raises NotFoundError."""
+        if marker := read_marker(Path(path)):
             return cls(Path(path).resolve(), marker)
-        where = "this folder or above it" if path is None else path
-        raise NotFoundError(
-            f"there is no {MARKER_FILE} of skep in {where}: name an installation's folder, "
-            "or create one with `skep init`"
-        )
+        raise _not_found(str(path), "")
+
+    @classmethod
+    def open(cls, path: Path | str | None = None) -> "Folder":
+        """The installation that a command's argument names, or else the selected one. Raises a SkepError."""
+        if path is None:
+            if folder := cls.selected():
+                return folder
+            raise _not_found("this folder or above it", f" with -C or {FOLDER_VARIABLE}")
+        if FOLDER_FLAG.path is not None and real_folder(FOLDER_FLAG.path) != real_folder(str(path)):
+            raise RefusedError(f"name one installation, not both {FOLDER_FLAG.path} and {path}")
+        return cls.at(path)
 
     def require_same_key(self) -> None:
         """Raise RefusedError if the key was rotated since the marker was read. A write would bring the old one back."""
@@ -85,6 +97,11 @@ class Folder:
             if all(map(is_address, self.marker.hosts)):
                 return {address: ssh_target(str(login)) for address, login in self.marker.hosts.items()}
         raise damaged(self.path / MARKER_FILE, "hosts")
+
+
+def _not_found(where: str, how: str) -> NotFoundError:
+    advice = f"name an installation's folder{how}, or create one with `skep init`"
+    return NotFoundError(f"there is no {MARKER_FILE} of skep in {where}: {advice}")
 
 
 def display_path(path: Path) -> str:

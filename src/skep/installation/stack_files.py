@@ -119,7 +119,7 @@ def _real(path: Path) -> Path:
 def secret_for(stack_file: str, path: str) -> bytes | None:
     """Decrypt `path` if it is a secret of an installation. This is the Compose reader's `Host.secret` for a command.
 
-    The installation is the one around the working directory, or else around the stack file.
+    The installation is the selected one, or else the one around the stack file.
     """
     folder = _folder_for(stack_file)
     return _secret(folder, Path(path), None) if folder else None
@@ -136,7 +136,7 @@ def env_secret_for(stack_file: str, path: str) -> str | None:
 
 
 def _folder_for(stack_file: str) -> Folder | None:
-    return Folder.find(Path()) or Folder.find(Path(stack_file).parent)
+    return Folder.selected() or Folder.find(Path(stack_file).parent)
 
 
 def _secret(folder: Folder, path: Path, secrets: Secrets | None) -> bytes | None:

@@ -23,7 +23,7 @@ from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
 
 
-def build(stack: str | None, path: str | None) -> None:
+def build(stack: str | None) -> None:
     """Build the services that have `build:`, and copy their images to every node.
 
     This is for sites that deploy from git: commit builds.json afterwards, and push. It deploys nothing. Elsewhere,
@@ -36,7 +36,7 @@ def build(stack: str | None, path: str | None) -> None:
       skep build
       skep build shop -C prod
     """
-    folder = Folder.open(path)
+    folder = Folder.open()
     secrets = Secrets.unlock(folder)
     settings = read_settings(folder, secrets)
     read = stack_reader(folder, secrets)

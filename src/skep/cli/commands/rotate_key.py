@@ -20,7 +20,7 @@ from skep.settings.repositories import read_repositories
 _UNFINISHED = "The rotation has not finished. Keep the key file, and run `skep secret rotate-key` again."
 
 
-def rotate_key(path: str | None, dry_run: bool, confirmed: bool) -> None:
+def rotate_key(dry_run: bool, confirmed: bool) -> None:
     """Encrypt all secrets and certificates with a new key.
 
     The new key is added to your key file: save a copy of that file afterwards. No value changes, so no container
@@ -32,7 +32,7 @@ def rotate_key(path: str | None, dry_run: bool, confirmed: bool) -> None:
       skep secret rotate-key --dry-run
       skep secret rotate-key
     """
-    secrets = Secrets.unlock(Folder.open(path))
+    secrets = Secrets.unlock(Folder.open())
     folder = secrets.folder
     plan = plan_rotation(secrets, os.environ)
     say(*_plan_lines(folder, plan))

@@ -25,7 +25,7 @@ PASTE_S = 0.1
 _PROTECTED = f"{STORE_KEY} must stay as it is: no other key opens the servers' store"
 
 
-def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: bool, raw: bool) -> None:
+def set_secret(name: str, extra: tuple[str, ...], replace: bool, raw: bool) -> None:
     """Encrypt a value from standard input or a prompt.
 
     A single line of text loses its line end and byte order mark, so `echo` adds nothing to a password.
@@ -42,7 +42,7 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
         raise CommandError(
             "other users can read arguments: pass only the name, and the value on standard input or at the prompt"
         )
-    secrets = Secrets.unlock(Folder.open(path))
+    secrets = Secrets.unlock(Folder.open())
     if name == STORE_KEY and secrets.folder.marker.serial:  # until then, it may become the key of an adopted store
         raise CommandError(_PROTECTED)
     secrets.check_name(name, replace=replace)
@@ -69,7 +69,7 @@ def _invisible_part(value: bytes) -> str:
     return "white space or empty lines around its only line" if is_padded else ""
 
 
-def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
+def encrypt_env(stack: str, replace: bool) -> None:
     """Encrypt a stack's .env as the secret STACK@env, and remove the plain file.
 
     The stack reads the secret exactly as it read the file. skep first checks that no stack gets other values.
@@ -83,7 +83,7 @@ def encrypt_env(stack: str, path: str | None, replace: bool) -> None:
     """
     from skep.installation import env_encryption  # noqa: PLC0415 - the reader of stacks
 
-    secrets = Secrets.unlock(Folder.open(path))
+    secrets = Secrets.unlock(Folder.open())
     folder = secrets.folder
     marker = folder.marker
     kept = env_encryption.encrypt_env(secrets, stack, replace=replace)
@@ -123,7 +123,7 @@ def _announce_format(folder: Folder, before: int) -> None:
         say(f"Commit {marker} too. It now keeps out skep 0.4.0 and older, which would miss these variables.")
 
 
-def get(name: str, path: str | None, previous: bool) -> None:
+def get(name: str, previous: bool) -> None:
     """Print a secret's value. A line end is added only on a terminal.
 
     \b
@@ -131,7 +131,7 @@ def get(name: str, path: str | None, previous: bool) -> None:
       skep secret get db-password
       skep secret get db-password --previous
     """
-    secrets = Secrets.unlock(Folder.open(path))
+    secrets = Secrets.unlock(Folder.open())
     files = previous_files(secrets.folder, name)
     if previous and not files:
         raise CommandError(f"the secret {name} has no previous file")
@@ -140,7 +140,7 @@ def get(name: str, path: str | None, previous: bool) -> None:
     printing(lambda: sys.stdout.buffer.write(value + end))
 
 
-def ls(path: str | None, form: str) -> None:
+def ls(form: str) -> None:
     """List the secrets, and count their previous files. Needs no key.
 
     \b
@@ -148,7 +148,7 @@ def ls(path: str | None, form: str) -> None:
       skep secret ls
       skep secret ls -C prod -o json
     """
-    folder = Folder.open(path)
+    folder = Folder.open()
     counts = {name: len(previous_files(folder, name)) for name in secret_names(folder)}
     table = Table(("NAME", "PREVIOUS"), tuple((name, str(count)) for name, count in counts.items()))
     emit(
@@ -156,7 +156,7 @@ def ls(path: str | None, form: str) -> None:
     )
 
 
-def rm(name: str, path: str | None) -> None:
+def rm(name: str) -> None:
     """Remove a secret from the folder. Its file moves to secrets/previous.
 
     \b
@@ -165,7 +165,7 @@ def rm(name: str, path: str | None) -> None:
     """
     if name == STORE_KEY:
         raise CommandError(_PROTECTED)
-    secrets = Secrets.unlock(Folder.open(path))
+    secrets = Secrets.unlock(Folder.open())
     _require_plain_env(secrets, name)
     kept = secrets.remove(name)
     say(f"Removed the secret {name}. Its file is now {display_path(kept)}.")

@@ -1,0 +1,49 @@
+"""Selects the installation of a command: that of -C, the one around the working directory, or that of SKEP_FOLDER.
+
+The working directory never changes, so other paths keep their meaning. Every command loads this module.
+"""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from skep.installation.marker import Marker, find_marker, read_marker
+from skep.model.errors import NotFoundError
+from skep.model.folder import MARKER_FILE
+
+FOLDER_VARIABLE = "SKEP_FOLDER"
+
+
+@dataclass(slots=True)
+class FolderFlag:
+    """The value of -C. Like the working directory that it stands in for, it holds for the whole process."""
+
+    path: str | None = None
+
+
+FOLDER_FLAG = FolderFlag()
+
+
+def selected_marker() -> tuple[Path, Marker] | None:
+    """The folder and the marker of the command's installation, or None if it has none.
+
+    Raises NotFoundError if -C or SKEP_FOLDER names no installation, and otherwise as `read_marker` does.
+    """
+    if FOLDER_FLAG.path is not None:
+        return _named(FOLDER_FLAG.path, "-C")
+    if found := find_marker(Path()):
+        return found
+    path = os.environ.get(FOLDER_VARIABLE)
+    return _named(path, FOLDER_VARIABLE) if path else None
+
+
+def real_folder(path: str) -> Path:
+    """The absolute path without links. It may begin with `~`, which the settings of a CI job leave as it is."""
+    return Path(os.path.realpath(os.path.expanduser(path)))  # noqa: PTH111 - pathlib raises for an unknown user
+
+
+def _named(path: str, source: str) -> tuple[Path, Marker]:
+    folder = real_folder(path)
+    if marker := read_marker(folder):
+        return folder, marker
+    raise NotFoundError(f"there is no {MARKER_FILE} of skep in {path}: {source} must name a folder from `skep init`")

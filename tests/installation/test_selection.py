@@ -1,0 +1,68 @@
+"""-C and SKEP_FOLDER select an installation from any directory."""
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from skep.cli.find_server import find_client
+from skep.installation.selection import FOLDER_FLAG
+from tests.cli.shell import run_skep
+from tests.installation.folders import make_folder, use_home
+
+
+@pytest.fixture(autouse=True)
+def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The installations a/prod and b/prod, each with a secret that names it."""
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        make_folder(tmp_path / name).put(f"of-{name}", b"A=1")
+    use_home(tmp_path / "a", monkeypatch)
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("directory", "variable", "line"),
+    [
+        (".", "", "-C a/prod secret ls"),
+        (".", "", "secret ls --folder a/prod"),
+        (".", "a/prod", "secret ls"),
+        (".", "b/prod", "-C a/prod secret ls"),
+        ("b/prod", "", "-C ../../a/prod secret ls"),
+        ("a/prod", "../../b/prod", "secret ls"),
+    ],
+)
+def test_the_flag_wins_then_the_directory_then_the_variable(
+    monkeypatch: pytest.MonkeyPatch, directory: str, variable: str, line: str
+) -> None:
+    monkeypatch.chdir(directory)
+    monkeypatch.setenv("SKEP_FOLDER", variable)
+    assert "of-a" in run_skep(*line.split()).out
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("-C a secret ls", "-C must name"),
+        ("secret ls", "SKEP_FOLDER must name"),
+        ("--folder= secret ls", "empty"),
+        ("-C a/prod secret ls -C b/prod", "not both"),
+        ("-C a/prod install b/prod --dry-run", "not both"),
+    ],
+)
+def test_a_wrong_folder_leads_to_no_other(monkeypatch: pytest.MonkeyPatch, line: str, words: str) -> None:
+    monkeypatch.setenv("SKEP_FOLDER", "missing")
+    result = run_skep(*line.split())
+    assert result.code != 0
+    assert words in result.err
+
+
+def test_the_flag_overrides_variables_that_name_a_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FOLDER_FLAG, "path", "a/prod")
+    with closing(find_client({}, {"SKEP_SERVER": "unix://other"})) as client:
+        assert client.installation == "prod"
+
+
+def test_other_paths_stay_relative_to_the_working_directory() -> None:
+    Path("stack.yml").write_text("services: {web: {image: web, env_file: a/prod/secrets/of-a.age}}")
+    assert "A=1" in run_skep("-C", "a/prod", "stack", "render", "-c", "stack.yml", "shop").out
