@@ -78,7 +78,7 @@ def _listed(path: list[str], capsys: pytest.CaptureFixture[str]) -> list[str]:
 
 
 def test_help_begins_with_the_first_steps(capsys: pytest.CaptureFixture[str]) -> None:
-    assert _listed([], capsys)[:3] == ["init", "install", "status"]
+    assert _listed([], capsys)[:4] == ["init", "install", "deploy", "status"]
 
 
 def test_help_lists_every_command_once(capsys: pytest.CaptureFixture[str]) -> None:

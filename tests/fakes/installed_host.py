@@ -135,6 +135,12 @@ class FakeHost:
                 return replace(state, foreign=ForeignSkep("the state in /var/lib/skep"))
             return state
 
+    async def examine_briefly(self) -> HostState:
+        state = await self.examine()
+        swarm = replace(state.swarm, stores=None, controllers=(), published=frozenset())
+        brief = HostState(replace(state.login, host_keys=()), architecture=state.architecture, swarm=swarm)
+        return replace(brief, has_docker=state.has_docker, stamp=state.stamp, setup=state.setup)
+
     def _view(self) -> LeaderView | None:
         if self.served_store is None:
             return None

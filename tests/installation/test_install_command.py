@@ -27,6 +27,7 @@ from skep.model.errors import RefusedError
 from skep.model.restic import Repository
 from skep.specs.endpoints import SshTarget
 from tests.cli.shell import run_skep
+from tests.fakes.logins import LoginsTo
 from tests.installation.folders import contents, make_folder, use_home
 from tests.sim.installation.site import MANAGER, WORKER, A, B, C, machines_file
 from tests.specs.compose.reading import web
@@ -40,9 +41,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Folder:
     return make_folder(tmp_path).folder
 
 
-def refusal(folder: Folder) -> str:
+def refusal(folder: Folder, out: str = "") -> str:
     before, result = contents(folder.path), run_skep("install", "prod", "--yes")
-    assert (result.code, result.out, contents(folder.path)) == (1, "", before)
+    assert result.code == 1
+    assert result.out == out
+    assert contents(folder.path) == before
     return result.err
 
 
@@ -62,7 +65,7 @@ def test_damaged_hosts_in_the_marker_are_named(folder: Folder, hosts: object) ->
 
 
 def test_a_computer_without_ssh_is_told_so(folder: Folder) -> None:
-    assert "install the OpenSSH client" in refusal(folder)
+    assert "install the OpenSSH client" in refusal(folder, "Site: prod\n")
 
 
 def test_only_a_yes_on_a_terminal_confirms(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -178,7 +181,7 @@ def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines
         [],
         "build",
         StackOptions(adopt=True),
-        _clients={frozenset(): server},
+        logins=LoginsTo(server),
     )
     leader.preview([], [], [A], is_final=False)
     with pytest.raises(RefusedError, match="skep init --name edge"):
@@ -200,7 +203,7 @@ def test_an_adoption_waits_for_its_names_or_ends(
         [],
         "build",
         StackOptions(adopt=True),
-        _clients={frozenset(servers): server},
+        logins=LoginsTo(server),
     )
     with pytest.raises((RefusedError, CommandError), match=told):
         leader.preview(servers, [], [A], is_final=False)
@@ -255,7 +258,7 @@ def test_a_stack_waits_until_its_repository_has_opened(
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
     settings = replace(settings, repository_secrets={"word": b"a", "key": b"b"})
     with pytest.raises(CommandError, match=told) if told else nullcontext():
-        ApiLeader(machines, settings, stacks, "build", NO_OPTIONS, _clients={frozenset(): server}).deliver(
+        ApiLeader(machines, settings, stacks, "build", NO_OPTIONS, logins=LoginsTo(server)).deliver(
             [], [], {}, lambda: None
         )
     assert seen == deploys
@@ -278,7 +281,7 @@ def test_the_store_gets_the_revoked_names_that_only_the_folder_has(
     monkeypatch.setattr(server, "post", post)
     monkeypatch.setattr("skep.cli.install.leader.deliver_stacks", lambda *_, **__: deploys.append("all"))
     settings = FolderSettings("prod", {}, {}, {}, {"revoked.txt": b"ann\nbob\neve\n" + b"#" * 65})
-    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, _clients={frozenset(): server})
+    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, logins=LoginsTo(server))
     with pytest.raises(CommandError, match="would accept them again") if is_refused else nullcontext():
         leader.deliver([], [], {}, lambda: None)
     assert (stored, deploys) == ([] if is_refused else ["bob", "eve"], ["all"])
@@ -288,7 +291,7 @@ def test_a_rebuild_pauses_before_the_first_group_and_no_running_site(machines: M
     server, settings = Server(), FolderSettings("prod", {}, {}, {}, {})
     server.responses = {"/v1/installation/pause": {"isPaused": True}}
     rebuilder = Rebuilder(settings, [], Terminal(is_confirmed=True))
-    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, _clients={frozenset(): server}, rebuilder=rebuilder)
+    leader = ApiLeader(machines, settings, [], "build", NO_OPTIONS, logins=LoginsTo(server), rebuilder=rebuilder)
     leader.deliver([], [], {}, lambda: None)
     assert not rebuilder.is_paused
     leader.expect_rebuild([])

@@ -527,6 +527,11 @@ ON_INSTALLATION = (
     argument("path", metavar="[FOLDER]", required=False, completes="file"),
     *ASKING,
 )
+FOLDER_DEPLOYS = (
+    switch("pull", "--pull", help="Also roll out the images whose tags have moved."),
+    switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
+    NO_BACKUP,
+)
 SECRET = argument("name", metavar="NAME", completes="secret")
 
 COMMANDS = (
@@ -564,9 +569,19 @@ COMMANDS = (
             ),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
             switch("new_defaults", "--new-defaults", help="Switch an older folder to the defaults of new ones."),
-            switch("pull", "--pull", help="Also roll out the images whose tags have moved."),
-            switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
-            NO_BACKUP,
+            *FOLDER_DEPLOYS,
+        ],
+        client=False,
+    ),
+    Command(
+        "deploy",
+        "deploy:deploy",
+        [
+            argument("names", metavar="[STACK]...", many=True, required=False, completes="stack"),
+            *ASKING,
+            switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer copy of the folder."),
+            switch("adopt", "--adopt", help="Take over running services of these stacks."),
+            *FOLDER_DEPLOYS,
         ],
         client=False,
     ),
@@ -814,7 +829,7 @@ COMMANDS = (
 )
 
 TASKS = {
-    "First steps": ("init", "install", "status", "open"),
+    "First steps": ("init", "install", "deploy", "status", "open"),
     "Deploy and run services": ("stack", "build", "source", "secret", "workload", "job", "run"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
     "Watch and troubleshoot": ("top", "events", "logs", "exec", "forward", "doctor", "notify"),

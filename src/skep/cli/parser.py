@@ -38,7 +38,6 @@ COMMAND_HINTS = {
     "workload delete": "To delete a workload, run `skep workload rm NAME`.",
     "stack delete": "To delete a stack, run `skep stack rm NAME`.",
     "compose": "To deploy a Compose file, run `skep stack deploy -c FILE NAME`.",
-    "deploy": "Run `skep stack deploy -c FILE NAME`, or `skep apply -f FILE`.",
     "port-forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
     "stack forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
     "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",

@@ -1,7 +1,7 @@
 """Finds the parts of an installation's folder that look as if they had an effect, and have none."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from skep.installation.folder import Folder
@@ -12,12 +12,16 @@ from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.specs.compose.folder import FolderStack
 
 
-def ignored_parts(folder: Folder, stacks: Sequence[FolderStack]) -> Iterator[Fault]:
-    """A warning for each such part. None is an error, since the folder installs without it."""
+def ignored_parts(folder: Folder, stacks: Sequence[FolderStack], skipped: Collection[str] = ()) -> Iterator[Fault]:
+    """A warning for each such part. None is an error, since the folder installs without it.
+
+    `skipped` are stacks that may not have been read.
+    """
     for path in sorted(folder.path.iterdir()):
         if path.name != STACKS and path.name.lower() in (STACKS, "stack") and path.is_dir():
             yield Fault(f"is ignored, so its stacks are not deployed: rename it to {STACKS}", file=path.name)
     read = {file for stack in stacks for file in stack.stack.files}
+    read |= {f"{SECRETS}/{name}{ENV_SECRET}{SUFFIX}" for name in skipped}
     targets = {Path(os.path.realpath(folder.path / file)) for file in read}
     for file in (ENV_FILE, f"{STACKS}/{ENV_FILE}"):
         if (folder.path / file).is_file() and (folder.path / file).resolve() not in targets:

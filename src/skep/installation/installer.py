@@ -1,28 +1,24 @@
 """Runs `skep install`: locks and examines the hosts, plans, asks, and hands the steps to `steps.py`."""
 
 import asyncio
-import hashlib
 from collections.abc import Callable
 
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import on_each_host
-from skep.installation.machines import created_groups
 from skep.installation.server_settings import FolderSettings
 from skep.installation.steps import POLL_S, StepRunner, logins_to_record
 from skep.installation.surroundings import BuildPlan, LackingBuildsError, Preview, Surroundings
 from skep.installation.visit import HostVisit
+from skep.installation.wanted import wanted_by
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.host_obstacles import HostObstacles
-from skep.model.hosts import Install
-from skep.model.installation import HostState, Stamp, StoreKind
-from skep.model.state import Role
+from skep.model.installation import HostState
 from skep.planner.installation.firewall import data_paths, lacks_routes
 from skep.planner.installation.obstacles import obstacle_refusals, port_claims
 from skep.planner.installation.refusals import refusals, running_site_refusal
 from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, plan_install
-from skep.planner.installation.survey import Consent, InstallationSurvey, Wanted, addresses, platform_of
+from skep.planner.installation.survey import Consent, InstallationSurvey, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, shortfalls
-from skep.settings.installed import KEY_FILE
 
 SETTLE_S = 40.0
 """After the loss of a leader, the Swarm's election and skep's own take up to 35 s together."""
@@ -39,8 +35,7 @@ class Installer:
         self._outside = outside
         self._consent = consent
         self._is_dry = is_dry
-        self._listed = folder.hosts()
-        self._wanted = self._read_wanted()
+        self._wanted = wanted_by(folder, settings, outside.program.version, outside.program.build)
         peers = (*self._wanted.listed, *folder.marker.hosts) if settings.firewall.is_on else ()
         self._visit = HostVisit(
             folder, outside.connect, outside.holder, locks=not is_dry, on_locked=self._begin_login, peers=set(peers)
@@ -66,31 +61,6 @@ class Installer:
         if faults:
             raise RejectedError("\n".join(faults))
         return bool(plan.steps) or survey.rebuilds or (self._is_dry and not preview.is_settled)
-
-    def _read_wanted(self) -> Wanted:
-        """The state that the folder and this program ask for."""
-        marker = self._folder.marker
-        settings = self._settings
-        program = self._outside.program
-
-        def digest(address: str, store: StoreKind, controller: str) -> str:
-            return settings.server_files(address, is_shared=store is StoreKind.SWARM, controller=controller).digest
-
-        return Wanted(
-            stamp=Stamp(marker.id, marker.serial, program.version, change=marker.change),
-            swarm_id=marker.swarm_id,
-            controller=marker.controller,
-            managers=tuple(host.address for host in self._listed if host.role is Role.MANAGER),
-            workers=tuple(host.address for host in self._listed if host.role is not Role.MANAGER),
-            need_docker=frozenset(host.address for host in self._listed if host.install is Install.NONE),
-            build=program.build,
-            digest=digest,
-            settings=settings.names,
-            store_key_sha256=hashlib.sha256(settings.files[KEY_FILE]).hexdigest(),
-            source=settings.source,
-            firewall=settings.firewall,
-            created_groups=created_groups(self._folder.machines()),
-        )
 
     # --- The hosts
 

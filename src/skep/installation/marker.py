@@ -34,7 +34,7 @@ class Marker:
     """The identity of an installation. The field names are the stored format.
 
     id: random. name: also that of the cluster and of the managers' group. recipient: the public half of the key.
-    swarm_id: empty until the Swarm is known. serial: rises with each change that `skep install` makes.
+    swarm_id: empty until the Swarm is known. serial: rises with each change that an install or a deploy makes.
     change: random for each serial, which two copies of the folder may reach apart.
     controller: the servers' controller name, which an adopted server brings along.
     hosts: the `ssh://` logins by address, so that a host is still found once machines.yaml has dropped it.

@@ -29,11 +29,12 @@ def read_stacks(
 
 
 def stack_reader(
-    folder: Folder, secrets: Secrets, repositories: Collection[str] | None = None
+    folder: Folder, secrets: Secrets, repositories: Collection[str] | None = None, named: Collection[str] = ()
 ) -> Callable[[], tuple[FolderStack, ...]]:
     """A function like `read_stacks`, whose later calls see new builds, but no other change of the files.
 
-    So an edit during a build is not deployed without a plan.
+    So an edit during a build is not deployed without a plan. If stacks are `named`, only their errors are raised, and
+    other stacks with errors are left out.
     """
     files = folder_files(folder, secrets)
     read_once = cache(files.read)
@@ -43,7 +44,7 @@ def stack_reader(
         entries=cache(files.entries),
         secret=cache(files.secret),
     )
-    return partial(_checked_stacks, frozen, folder.marker.name, repositories)
+    return partial(_checked_stacks, frozen, folder.marker.name, repositories, named)
 
 
 def read_records(folder: Folder) -> Records:
@@ -51,11 +52,25 @@ def read_records(folder: Folder) -> Records:
     return recorded_builds(partial(_read, folder))
 
 
-def _checked_stacks(files: FolderFiles, cluster: str, repositories: Collection[str] | None) -> tuple[FolderStack, ...]:
+def other_stacks(folder: Folder, named: Collection[str]) -> set[str]:
+    """The folder's stacks beside the `named` ones, also those with errors. Without names, there are no others."""
+    places = folder.stacks_path.glob("[!.]*/[!.]*") if named else ()
+    return {path.parent.name for path in places}.difference(named)
+
+
+def _checked_stacks(
+    files: FolderFiles, cluster: str, repositories: Collection[str] | None, named: Collection[str]
+) -> tuple[FolderStack, ...]:
     stacks, unreadable = read_folder(files, cluster)
-    faults = [fault for found in unreadable.values() for fault in found]
+    known = [*(stack.spec.name for stack in stacks), *unreadable]
+    checked = named or known
+    faults = [
+        Fault(f"the folder has no stack {name}{did_you_mean(name, known)}") for name in named if name not in known
+    ]
+    faults += (fault for name in checked for fault in unreadable.get(name, ()))
     if repositories is not None:
-        faults += (fault for stack in stacks for fault in _repository_faults(stack, repositories))
+        chosen = (stack for stack in stacks if stack.spec.name in checked)
+        faults += (fault for stack in chosen for fault in _repository_faults(stack, repositories))
     if faults:
         raise InvalidError(list(dict.fromkeys(faults)))
     return tuple(stacks)

@@ -1,7 +1,6 @@
 """Carries out the steps of a plan. The first step that fails ends the install."""
 
 import asyncio
-import secrets
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,9 +11,10 @@ from skep.installation.firewall import FirewallSteps
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.marker import Marker
+from skep.installation.serial import next_stamp, require_lock
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Surroundings
-from skep.model.errors import RefusedError, RejectedError, SkepError
+from skep.model.errors import RejectedError, SkepError
 from skep.model.host_platform import Platform
 from skep.model.installation import Stamp, StoreKind, keys_of, logins_of
 from skep.planner.installation.refusals import about
@@ -101,12 +101,8 @@ class StepRunner:
                 await on_each_host(step.hosts, partial(for_each_host[step.act], step))
 
     def require_lock(self) -> None:
-        """Raise RefusedError if this install has lost the locks of all listed hosts.
-
-        The API knows no lock. One host's is enough, because another install needs those of all that answer.
-        """
-        if not any(self.hosts[address].has_lock() for address in addresses(self.survey.listed)):
-            raise RefusedError("this command has lost its lock, for example while your computer slept. Run it again")
+        """Raise RefusedError if this install has lost the locks of all listed hosts."""
+        require_lock(self.hosts[address] for address in addresses(self.survey.listed))
 
     async def _examine(self, address: str) -> None:
         self._states[address] = await self.hosts[address].examine()
@@ -123,12 +119,11 @@ class StepRunner:
         """
         marker = self.folder.marker
         survey = self.survey
-        serial = max(marker.serial, *(host.stamp.serial if host.stamp else 0 for host in survey.hosts)) + 1
-        stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, secrets.token_hex(4), survey.rebuilds)
+        stamp = next_stamp(marker, survey.hosts, survey.wanted.stamp.version, is_rebuilding=survey.rebuilds)
         self.folder.save_marker(
             replace(
                 marker,
-                serial=serial,
+                serial=stamp.serial,
                 change=stamp.change,
                 controller=survey.controller,
                 hosts=logins_to_record(marker, survey, self.targets),

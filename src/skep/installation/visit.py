@@ -16,7 +16,7 @@ class HostVisit(AsyncExitStack):
 
     It keeps the logins and locks until its block ends. Each address of `targets` has a state or an error.
     `on_locked` gets the address of each host that has been locked, before that is examined.
-    `peers` are as in `Host.examine`.
+    `peers` are as in `Host.examine`. A visit that `is_brief` reads only the facts of `Host.examine_briefly`.
     """
 
     def __init__(
@@ -28,6 +28,7 @@ class HostVisit(AsyncExitStack):
         locks: bool,
         on_locked: Callable[[str], None] = lambda address: None,
         peers: Collection[str] = (),
+        is_brief: bool = False,
     ) -> None:
         super().__init__()
         self.folder = folder
@@ -36,6 +37,7 @@ class HostVisit(AsyncExitStack):
         self._locks = locks
         self._on_locked = on_locked
         self._peers = peers
+        self._is_brief = is_brief
         self.targets: dict[str, SshTarget] = {}
         self.hosts: dict[str, Host] = {}
         self.states: dict[str, HostState] = {}
@@ -86,11 +88,12 @@ class HostVisit(AsyncExitStack):
         return ""
 
     async def _examine(self, address: str, *, locks: bool = False) -> None:
+        host = self.hosts[address]
         try:
             if locks:
-                await self.enter_async_context(self.hosts[address].lock(self._holder))
+                await self.enter_async_context(host.lock(self._holder))
                 self._on_locked(address)
-            self.states[address] = await self.hosts[address].examine(self._peers)
+            self.states[address] = await (host.examine_briefly() if self._is_brief else host.examine(self._peers))
         except (UnavailableError, RejectedError) as error:
             self.states.pop(address, None)
             self.errors[address] = error

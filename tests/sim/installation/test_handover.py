@@ -25,6 +25,7 @@ from skep.model.commit import CommitStack
 from skep.model.source import SourceOptions
 from skep.specs.endpoints import SshTarget
 from skep.specs.parse import SourceFile
+from tests.fakes.logins import LoginsTo
 from tests.sim.installation.served_site import EXPECTED
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError
 from tests.sim.installation.test_rebuild import BACK, Admin, new_site
@@ -73,7 +74,7 @@ class Team:
     def leader(self, *, is_new: bool = False, rebuilds: bool = False) -> ApiLeader:
         admin, file = self.admin, SourceFile("machines.yaml", json.dumps(managers(A, B, C)))
         groups = machines.Machines("managers", file, lambda *_: None, adopt=False)
-        leader = ApiLeader(groups, admin.settings, admin.read(), "build", NO_OPTIONS, {frozenset(SERVERS): admin})
+        leader = ApiLeader(groups, admin.settings, admin.read(), "build", NO_OPTIONS, logins=LoginsTo(admin))
         leader.handover = Handover(self.options, self.setup, is_new=is_new or rebuilds)
         leader.switch = DefaultsSwitch(admin.folder.marker.defaults)
         if rebuilds:

@@ -15,10 +15,11 @@ from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.source import Handover, converted_files, ignore_warnings, line_end_warning
+from skep.cli.install.report import DRY_RUN, begin_plan, ending_with
+from skep.cli.install.source import Handover, converted_files, ignore_warnings
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
-from skep.cli.output import flush, plain, say
+from skep.cli.output import say
 from skep.installation.builds.builder import FolderBuilder, Freshness, freshness_of
 from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.certificates import InstalledCertificates
@@ -32,7 +33,7 @@ from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.defaults import NEW_DEFAULTS, RebuildImages
-from skep.model.errors import Fault, InvalidError, SkepError
+from skep.model.errors import Fault, InvalidError
 from skep.model.folder import MARKER_FILE
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
@@ -99,7 +100,7 @@ def install(
     leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
-    with closing(leader), interruptible(), _ending_with_domains(leader), asking_to_commit(folder, builder):
+    with closing(leader), interruptible(), ending_with(leader.domain_lines), asking_to_commit(folder, builder):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
@@ -129,10 +130,10 @@ def _leader(
     program: Program,
     options: StackOptions,
 ) -> ApiLeader:
-    """The leader's side of the install. Also prints the warnings about the folder's files."""
+    """The leader's side of the install. Also prints the plan's first lines."""
     folder = secrets.folder
     converted = converted_files(folder.path, stacks)
-    _warn(folder, stacks, converted)
+    begin_plan(folder, ignored_parts(folder, stacks), converted)
     machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     handover = replace(
         _handover(secrets, settings, stacks, allowed), pulls=options.pull is not Pull.NO, converted=converted
@@ -200,13 +201,6 @@ def _take_new_defaults(folder: Folder, allowed: Consent) -> Consent:
     return allowed
 
 
-def _warn(folder: Folder, stacks: Sequence[FolderStack], converted: Mapping[str, Sequence[str]]) -> None:
-    """Print the warnings about the folder as a whole."""
-    files = sorted({file for of_stack in converted.values() for file in of_stack})
-    for warning in (*ignored_parts(folder, stacks), *map(line_end_warning, files)):
-        say(f"Warning: {plain(str(warning))}")
-
-
 def _workloads(stacks: Sequence[FolderStack]) -> list[WorkloadSpec]:
     specs = (stack.spec for stack in stacks)
     return [workload_of(service, spec.name, spec.cluster) for spec in specs for service in spec.contents.services]
@@ -214,18 +208,6 @@ def _workloads(stacks: Sequence[FolderStack]) -> list[WorkloadSpec]:
 
 def _program(wheels: str | None) -> Program:
     return Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
-
-
-@contextmanager
-def _ending_with_domains(leader: ApiLeader) -> Iterator[None]:
-    """Print the domains before the install's result or error. An interrupted install waits for no probe."""
-    try:
-        yield
-    except SkepError:
-        say(*leader.domain_lines())
-        flush()  # the error goes to stderr, and must come last
-        raise
-    say(*leader.domain_lines())
 
 
 def _run_installer(
@@ -261,7 +243,7 @@ def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[Folde
 def _result(name: str, handover: Handover, builds: Mapping[str, Freshness], *, has_changes: bool, is_dry: bool) -> str:
     """The last line of an install. `builds` are those that it has not built again."""
     if has_changes:
-        return "Dry run: nothing was changed." if is_dry else f"{name} is installed."
+        return DRY_RUN if is_dry else f"{name} is installed."
     advice = "To build it, run `skep install --build`."
     if outdated := [build for build, freshness in builds.items() if freshness.is_outdated]:
         return f"No changes: the changed source of {', '.join(outdated)} is not built. {advice}"

@@ -1,18 +1,20 @@
-"""Tells the leader of the folder's builds, which it then copies to every node and keeps."""
+"""Tells the leader of the folder's builds, which it then copies to every node and keeps, and asks which run."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from http import HTTPStatus
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder
+from skep.installation.builds.origins import Source
 from skep.installation.folder import Folder, display_path
 from skep.model.build_views import BuildState
-from skep.model.builds import readable
+from skep.model.builds import is_build, readable
 from skep.model.folder import BUILDS_FILE
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.specs.compose.folder import FolderStack
@@ -40,6 +42,40 @@ def announce_or_warn(client: Client, cluster: str, builds: Sequence[ServiceBuild
             _announce(client, cluster, builds)
     except CommandError as error:
         say(f"warning: the leader was not told of the builds: {plain(str(error))}")
+
+
+def ancestry_warnings(client: Client, folder: Folder, builds: Sequence[ServiceBuild]) -> list[str]:
+    """Warn of each running build whose commit HEAD is not known to contain. Its deploy may undo a teammate's work."""
+    if not builds:
+        return []
+    commits = {build.image: build.record.commit for build in builds if build.record}
+    running = [(build, image) for build in builds for image in _running_builds(client, build)]
+    if any(image not in commits for _, image in running):
+        announced = client.get(_path(folder.marker.name))["builds"]
+        commits = {view["image"]: view["commit"] for view in announced} | commits
+    warnings = []
+    for build, image in running:
+        source = Source(folder.path, build)
+        commit = commits.get(image, "")
+        if commit and not source.contains(commit):
+            cause = f"HEAD is not known to contain its commit {plain(commit[:12])}"
+        elif not commit and source.origin().commit:
+            cause = "Its commit is unknown"
+        else:
+            continue
+        warnings.append(f"Warning: {build.name}: pull first, or this may undo changes of the running build. {cause}")
+    return warnings
+
+
+def _running_builds(client: Client, build: ServiceBuild) -> list[str]:
+    """The builds that the service's containers have. After a rollback, the folder records another one."""
+    try:
+        view = client.get(f"/v1/workloads/{quoted(f'{build.stack}_{build.service}')}")
+    except ServerRefusalError as refusal:
+        if refusal.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []
+    return sorted({member["image"] for member in view["members"] if is_build(member["image"])})
 
 
 def loadable_builds(client: Client, cluster: str) -> set[str]:

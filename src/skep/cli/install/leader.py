@@ -5,12 +5,12 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from skep.cli.client import Client, is_outage
-from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
-from skep.cli.find_server import installed_server
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
+from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
+from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.source import Handover
@@ -18,10 +18,6 @@ from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from skep.cli.output import plain
-from skep.cli.polling import reject_stale
-from skep.cli.server_list import ServerList
-from skep.cli.ssh_client import SshClient
-from skep.cli.url_wait import probed_views
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
 from skep.model.installation import HostState
@@ -47,10 +43,7 @@ class ApiLeader:
     options: StackOptions
     handover: Handover = field(default_factory=Handover, kw_only=True)
     switch: DefaultsSwitch = field(default_factory=DefaultsSwitch, kw_only=True)
-    _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
-    _logins: dict[SshTarget, SshClient] = field(default_factory=dict)
-    """One for each server, which all `_clients` share."""
-    _preferred: SshTarget | None = None
+    logins: ServerLogins = field(default_factory=ServerLogins)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store that had no server to tell its names before the plan."""
@@ -61,27 +54,13 @@ class ApiLeader:
     _delivered_by: Client | None = None
 
     def close(self) -> None:
-        for login in self._logins.values():
-            login.close()
+        self.logins.close()
 
     def begin_login(self, server: SshTarget) -> None:
-        self._preferred = server
-        self._login(server).begin_login()
-
-    def _login(self, server: SshTarget) -> SshClient:
-        if server not in self._logins:
-            self._logins[server] = installed_server(server)
-        return self._logins[server]
+        self.logins.begin(server)
 
     def _client(self, servers: Sequence[SshTarget]) -> Client:
-        key = frozenset(servers)
-        if key not in self._clients:
-            in_order = sorted(servers, key=lambda server: server != self._preferred)
-            client = ServerList([self._login(server) for server in in_order])
-            self._clients[key] = client
-            client.on_stale = reject_stale
-            client.announces_waits = False
-        return self._clients[key]
+        return self.logins.client(servers)
 
     def take_stacks(self, stacks: Sequence[FolderStack]) -> None:
         """Deploy these stacks, which differ from the planned ones only in the tags of their builds."""
@@ -222,12 +201,7 @@ class ApiLeader:
 
     def domain_lines(self) -> list[str]:
         """The domains, and whether each answers now. Empty if the install has not got as far as the stacks."""
-        if self._delivered_by is None:
-            return []
-        try:
-            return domain_lines(probed_views(self._delivered_by))
-        except CommandError as error:
-            return [f"Domains: not checked, because {plain(str(error))}"]
+        return probed_domain_lines(self._delivered_by) if self._delivered_by else []
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """Deliver the repositories and the stacks, and return the failures.

@@ -42,13 +42,22 @@ def plan_repositories(client: Client | None, settings: FolderSettings, *, may_cr
     warnings = []
     if client:
         try:
-            changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
+            changes = _changes(client, settings)
         except CommandError as error:
             # A refusal needs no warning: it is expected from a server that `skep install` has yet to take over.
             if is_outage(error):
                 warnings.append(f"The repositories could not be compared with the server's: {plain(str(error))}")
     texts = _PLANNED if may_create else _PLANNED | _ONLY_OPENED
     return [f"repository {name}: {texts[change]}" for name, change in changes.items()] + warnings
+
+
+def pending_repositories(client: Client, settings: FolderSettings) -> list[Repository]:
+    """The folder's repositories whose settings or secrets are not in effect."""
+    return [settings.repositories[name] for name in _changes(client, settings) if name in settings.repositories]
+
+
+def _changes(client: Client, settings: FolderSettings) -> dict[str, RepositoryChange]:
+    return {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
 
 
 def deliver_repositories(client: Client, settings: FolderSettings, *, may_create: bool = True) -> dict[str, str]:

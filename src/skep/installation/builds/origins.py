@@ -61,6 +61,10 @@ class Source:
             return Origin()
         return Origin(commit, dirty=not self.equals(commit), ignored=self.ignored()[:IGNORED_MAX])
 
+    def contains(self, commit: str) -> bool:
+        """Whether HEAD is this commit or descends from it. False if git cannot tell, as in a shallow clone."""
+        return self._git("merge-base", "--is-ancestor", "--", commit, "HEAD") is not None
+
     def equals(self, commit: str) -> bool:
         """Whether the files are those of this commit. False if git cannot tell, as for a path in another repository."""
         return self.differences(commit) == []

@@ -61,13 +61,12 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
     swarm = swarm_state(root)
     offered_python, _, apt_log = root["offered_python"].partition("apt:")
     return HostState(
-        login=Login(address, user["user"], int(user["connection"].rpartition(" ")[2] or 22), host_keys),
+        login=_login(address, user, host_keys),
         hostname=user["hostname"],
         machine_id=user["machine"],
         system=user["system"],
         addresses=own_addresses(user["addresses"].split()),
-        # The 32-bit Raspberry Pi OS boots a 64-bit kernel.
-        architecture=root["architecture"] + (" with a 32-bit system" if root["bits"] == "32" else ""),
+        architecture=_architecture(root),
         glibc=_version(root["glibc"]),
         python=_version(root["python"] or offered_python),
         apt_error=_apt_error(apt_log),
@@ -92,6 +91,30 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         firewall=host_firewall(root),
         traffic=swarm_traffic(root),
     )
+
+
+def brief_state(address: str, user: Facts, root: Facts) -> HostState:
+    """Like `host_state`, for the output of `EXAMINE_BRIEFLY`."""
+    swarm = swarm_state(root)
+    if _swarm_info(root).get("Nodes"):  # only a manager with a quorum counts the nodes
+        swarm = replace(swarm, has_quorum=True, error="")
+    return HostState(
+        login=_login(address, user, ()),
+        architecture=_architecture(root),
+        has_docker=bool(root["engine"]),
+        swarm=swarm,
+        stamp=_stamp(root["stamp"]),
+        setup=_setup(root["setup"]),
+    )
+
+
+def _login(address: str, user: Facts, host_keys: tuple[str, ...]) -> Login:
+    return Login(address, user["user"], int(user["connection"].rpartition(" ")[2] or 22), host_keys)
+
+
+def _architecture(root: Facts) -> str:
+    # The 32-bit Raspberry Pi OS boots a 64-bit kernel.
+    return root["architecture"] + (" with a 32-bit system" if root["bits"] == "32" else "")
 
 
 def _apt_error(log: str) -> str:
@@ -152,7 +175,7 @@ def swarm_state(root: Facts) -> SwarmState:
     if not root["engine"] and not root["certificate"]:
         return SwarmState()
     lines = root["engine"].splitlines()
-    info: dict[str, Any] = next((json.loads(line) for line in lines if line.startswith("{")), {})
+    info = _swarm_info(root)
     node_state = info.get("LocalNodeState")
     if node_state == "inactive":
         return SwarmState()
@@ -173,6 +196,10 @@ def swarm_state(root: Facts) -> SwarmState:
         return replace(swarm, error=info.get("Error") or f"its Swarm node is {node_state}")
     output = " ".join(line for line in lines if not line.startswith("{")).strip() or "Docker does not respond"
     return replace(swarm, error=shortened(output, 300) if lines else "it has a Swarm's data, but no Docker")
+
+
+def _swarm_info(root: Facts) -> dict[str, Any]:
+    return next((json.loads(line) for line in root["engine"].splitlines() if line.startswith("{")), {})
 
 
 def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:

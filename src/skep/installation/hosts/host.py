@@ -46,6 +46,9 @@ class Host(Protocol):
         Its `traffic` is complete only with `peers`, the addresses of the installation's hosts.
         """
 
+    async def examine_briefly(self) -> HostState:
+        """Read only the stamp, the setup, the architecture, and the host's place in its Swarm."""
+
     async def obstacles(self) -> HostObstacles:
         """Read the settings and the taken ports that may be in the way of a Swarm or a service."""
 

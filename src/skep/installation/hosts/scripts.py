@@ -51,6 +51,10 @@ has_git() {
 }
 has_own_unit() { grep -qsxF "ExecStart=$serve" $unit; }
 has_other_unit() { [ -s $unit ] && ! has_own_unit; }
+setup() {
+    [ -e "$1/sums" ] && ! has_other_unit &&
+        echo "$(can_run "$1" && cat "$1/build"),$(is_unedited "$1" && cat "$1/digest"),$(store_of "$1")"
+}
 is_running() {
     has_own_unit && [ "$(property ActiveState)" = active ] &&
         grep -qszxF "SKEP_CONFIG=$(readlink $top/current)/settings/skep.toml" "/proc/$(property MainPID)/environ"
@@ -143,6 +147,18 @@ exit $code
 AS_USER = docker_scripts.EXAMINE + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
 """Prints the facts about the login. It runs without sudo, which hides the login."""
 
+EXAMINE_BRIEFLY = r"""
+engine() { timeout 30 docker info --format '{{json .Swarm}}' 2>&1 | grep . || echo docker info did not respond; }
+{ ! has_docker || tell engine engine; } | {
+    tell architecture uname -m
+    tell bits getconf LONG_BIT
+    tell stamp cat $top/stamp.json
+    tell setup setup $top/current </dev/null
+    cat
+}
+"""
+"""Prints those facts of `EXAMINE` that a deploy needs."""
+
 KEYS_FILE = r"""
 # Since OpenSSH 10.4, the names are in mixed case.
 sshd_setting() { sshd -T -C "user=$user,host=${2:-$address},addr=${2:-$address}" 2>/dev/null | sed -n "s/^$1 //Ip"; }
@@ -181,10 +197,6 @@ offered_python() {
     rm -rf "$lists"
 }
 builds() { for file in $top/builds/*-python"$(python_version)"/complete; do ls "$file"; done; }
-setup() {
-    [ -e "$1/sums" ] && ! has_other_unit &&
-        echo "$(can_run "$1" && cat "$1/build"),$(is_unedited "$1" && cat "$1/digest"),$(store_of "$1")"
-}
 stores() {
     timeout 30 docker config ls --filter label=skep.store --format 'store {{.Label "skep.store"}}' 2>&1 &&
         services=$(timeout 30 docker service ls --quiet --filter label=skep.controller)

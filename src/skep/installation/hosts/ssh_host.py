@@ -226,6 +226,13 @@ class SshHost:
             return replace(state, foreign=replace(foreign, store_key_sha256=checksum.split()[0]))
         return state
 
+    async def examine_briefly(self) -> HostState:
+        output = await self._run("examine it", scripts.EXAMINE_BRIEFLY)
+        try:
+            return facts.brief_state(self.address, await self._log_in(), facts.encoded_facts(output))
+        except ValueError as error:
+            raise self._error("examine it", 1, str(error)) from error
+
     async def obstacles(self) -> HostObstacles:
         return facts.host_obstacles(facts.encoded_facts(await self._run("list its ports", scripts.OBSTACLES)))
 

@@ -17,12 +17,12 @@ _TABLES = ("clusters.", "notify.", "repositories.")
 def refusals(survey: InstallationSurvey) -> list[str]:
     """The lines of all reasons, or none. The store is judged only once the Swarm is certain."""
     if not survey.listed:
-        return ["no host answers:", *_skipped_lines(survey)]
+        return ["no host answers:", *skipped_lines(survey)]
     if survey.consent.restore and not survey.rebuilds and (survey.misplaced or not survey.is_own):
         return [running_site_refusal(survey)]
     unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
     # Each of these checks relies on the ones before it, so only the first that refuses is shown.
-    deeper = [*_foreign_servers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
+    deeper = [*foreign_servers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
     return [
         *unfit,
         *_old_folder_or_program(survey),
@@ -33,7 +33,8 @@ def refusals(survey: InstallationSurvey) -> list[str]:
     ]
 
 
-def _skipped_lines(survey: InstallationSurvey) -> list[str]:
+def skipped_lines(survey: InstallationSurvey) -> list[str]:
+    """An indented line for each skipped host, with the cause."""
     return [f"  {about(address, why)}" for address, why in survey.skipped.items()]
 
 
@@ -71,7 +72,7 @@ def _no_python(host: HostState) -> str:
     return "a manager needs python3: install it"
 
 
-def _foreign_servers(survey: InstallationSurvey) -> Iterator[str]:
+def foreign_servers(survey: InstallationSurvey) -> Iterator[str]:
     """Refuse the hosts of another installation, and those with a skep that cannot be adopted."""
     for host in survey.hosts:
         if host.stamp and host.stamp.installation != survey.wanted.stamp.installation:
@@ -89,7 +90,7 @@ def _succession(survey: InstallationSurvey) -> Iterator[str]:
     missing = [address for address in absent if address not in known] if survey.managers else absent
     if missing and survey.retiring:
         yield f"{named(survey.retiring)} must stay a manager until {', '.join(missing)} can run a server:"
-        yield from _skipped_lines(survey)
+        yield from skipped_lines(survey)
 
 
 def _copied_folder(survey: InstallationSurvey) -> Iterator[str]:
@@ -132,7 +133,7 @@ def _open_rebuild(survey: InstallationSurvey) -> Iterator[str]:
 
 def _old_folder_or_program(survey: InstallationSurvey) -> Iterator[str]:
     own = survey.wanted.stamp
-    last = _last_stamp(own, survey.hosts)
+    last = last_stamp(own, survey.hosts)
     if survey.consent.overwrite:
         return
     yield from old_folder_refusal(own, survey.hosts)
@@ -144,7 +145,7 @@ def _old_folder_or_program(survey: InstallationSurvey) -> Iterator[str]:
         )
 
 
-def _last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:
+def last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:
     """The newest stamp of this installation on the hosts. Of two with one serial, that of another change counts."""
     stamps = [host.stamp for host in hosts if host.stamp and host.stamp.installation == own.installation]
     return max(stamps, key=lambda stamp: (stamp.serial, stamp.change != own.change), default=own)
@@ -152,7 +153,7 @@ def _last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:
 
 def old_folder_refusal(own: Stamp, hosts: Sequence[HostState]) -> Iterator[str]:
     """A reason if the hosts have a change that the folder lacks."""
-    last = _last_stamp(own, hosts)
+    last = last_stamp(own, hosts)
     if last.serial > own.serial or (last.serial == own.serial and last.change != own.change):
         yield (
             f"another copy of this folder has been installed since: the hosts have its serial {last.serial}, and this "
@@ -194,7 +195,7 @@ def _swarm(survey: InstallationSurvey) -> Iterator[str]:
             "them back. If all are gone for good, run `docker swarm leave --force` on the others. Then add --restore "
             "to bring the data back, or add --new-swarm to start without it"
         )
-        yield from _skipped_lines(survey)
+        yield from skipped_lines(survey)
 
 
 def split_refusal(hosts: Sequence[HostState]) -> list[str]:
@@ -216,7 +217,7 @@ def _founding(survey: InstallationSurvey) -> Iterator[str]:
     unknown = [host for host in survey.hosts if host.swarm.membership is not Membership.NONE and not is_resumed]
     if survey.silent or unknown:
         yield "skep founds a Swarm only if all hosts answer, because any of them may be in one:"
-        yield from _skipped_lines(survey)
+        yield from skipped_lines(survey)
         yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
     if not survey.had_swarm and survey.silent.keys() - set(survey.wanted.listed):
         yield "To forget the hosts that machines.yaml no longer lists, add --new-swarm"
@@ -290,7 +291,7 @@ def _store(survey: InstallationSurvey) -> Iterator[str]:
         yield f"no server can run on a listed manager. List {named(filter(is_manager, survey.hosts))} as one for now"
     elif not (survey.founds or keepers or survey.sharing) and (survey.skipped or survey.swarm_stores is None):
         yield "the store cannot be read, or is on a host that does not answer. skep starts no empty one in its place"
-        yield from _skipped_lines(survey)
+        yield from skipped_lines(survey)
         yield "If such a host is gone for good, remove it from machines.yaml and installation.json, and add --adopt"
     elif is_store_lost(survey) and not survey.consent.adopt:
         yield (

@@ -33,6 +33,8 @@ class Verdict(Enum):
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()
     """Like REPLACED, but the folder's version was never seen to succeed. skep itself may have rolled it back."""
+    NAMED = auto()
+    """It is replaced or abandoned, but the user has asked for it by name."""
 
     @property
     def deploys(self) -> bool:

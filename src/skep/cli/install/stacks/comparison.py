@@ -9,6 +9,8 @@ from skep.cli.install.stacks.server import DeployedStack, StackServer
 from skep.cli.output import plain
 from skep.planner.stacks.delivery import Verdict, judge, needs_of
 
+_OTHER_TOOL = "deployed with another tool"
+
 
 class Comparison:
     """The folder's stacks beside the server's. `due` are those to deploy. The skipped ones are left out."""
@@ -16,10 +18,12 @@ class Comparison:
     def __init__(self, server: StackServer) -> None:
         options = server.options
         self._pull = options.pull
+        self._named = options.named
         self._lookup_notes: list[str] = []
         self._stacks = {stack.spec.name: stack for stack in server.folder if stack.spec.name not in options.skipped}
         self._found = server.objects()
         self._last = self._found.deliveries
+        self.generations = {name: one.generation for name, one in self._found.stacks.items() if name in self._stacks}
         self.verdicts = {name: self._verdict(name) for name in self._stacks}
         if self._pull is not Pull.NO:
             delivered = [name for name, verdict in self.verdicts.items() if verdict is Verdict.DELIVERED]
@@ -31,7 +35,8 @@ class Comparison:
     def _verdict(self, name: str) -> Verdict:
         if (deployed := self._found.stacks.get(name)) is None:
             return Verdict.CHANGED
-        return judge(self._stacks[name].mark, self._last.get(name), deployed.reasons)
+        verdict = judge(self._stacks[name].mark, self._last.get(name), deployed.reasons)
+        return Verdict.NAMED if name in self._named and verdict in (Verdict.REPLACED, Verdict.ABANDONED) else verdict
 
     def _is_due(self, verdict: Verdict) -> bool:
         return verdict is Verdict.MOVED if self._pull is Pull.ONLY else verdict.deploys
@@ -50,9 +55,20 @@ class Comparison:
 
     def required_generations(self, names: Iterable[str]) -> dict[str, int]:
         """The generations that keep a pull from undoing a push that has come in between."""
-        return {name: self._found.stacks[name].generation for name in names if self._pull is Pull.ONLY}
+        return {name: self.generations[name] for name in names if self._pull is Pull.ONLY}
 
-    def by_hand(self, name: str) -> str:
+    def overridden(self, name: str) -> str:
+        """The clause that names the rollback or the change by hand which a deploy of this stack ends, if any."""
+        change = self._by_hand(name)
+        if self.verdicts[name] is Verdict.NAMED:
+            if undone := self._undone(name):
+                return f", although it was {plain(undone)}"
+            if self._last[name].rolled_back:
+                return f", although it was rolled back ({change})"
+            change = change or _OTHER_TOOL
+        return f", which replaces a change by hand ({change})" if change else ""
+
+    def _by_hand(self, name: str) -> str:
         """The change that someone has made since the last delivery, if any. A rollback by skep is none."""
         return plain(self._last[name].replaced) if name in self._last and not self._undone(name) else ""
 
@@ -70,8 +86,10 @@ class Comparison:
         for name, deployed in self._found.stacks.items():
             if name in self._stacks:
                 yield from (f"stack/{name}: {plain(note)}" for note in self._stack_notes(name, deployed))
-            else:
+            elif not self._named:
                 yield f"stack/{name}: not in the folder, and stays. To remove it: `skep stack rm {name}`"
+        if self._named:
+            return
         yield from (f"workload/{name}: not in the folder, and stays" for name in self._found.workloads)
         for name in self._found.unmanaged:
             if name not in self._stacks:
@@ -102,6 +120,21 @@ class Comparison:
             if verdict is Verdict.ABANDONED
         ]
 
+    def not_running(self) -> list[str]:
+        """A failure for each stack that has another version than the folder's, or is stopped."""
+        failures = []
+        for name, verdict in self.verdicts.items():
+            if verdict is Verdict.REPLACED:
+                cause = f"It was {plain(self._kept(name))}. To deploy it anyway, run `skep deploy {name}`"
+            elif verdict is not Verdict.DELIVERED:
+                cause = f"It has changed during this command: see `skep stack history {name}`"
+            elif self._found.stacks[name].is_stopped:
+                cause = f"It has stopped services: run `skep stack start {name}`"
+            else:
+                continue
+            failures.append(f"stack/{name}: the folder's version does not run. {cause}")
+        return failures
+
     def _way_on(self, name: str) -> str:
         """The advice for a stack that was changed by hand. It never leads back to a release that a user has left."""
         if self._last[name].rolled_back:
@@ -131,7 +164,7 @@ class Comparison:
     def _kept(self, name: str) -> str:
         if undone := self._undone(name):
             return undone
-        change = self.by_hand(name) or "deployed with another tool"
+        change = self._by_hand(name) or _OTHER_TOOL
         return f"changed by hand ({change}), which stays until the folder changes this stack"
 
     def _command(self, name: str) -> str:

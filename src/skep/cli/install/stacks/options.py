@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from skep.cli.command_table import WAIT_S
+from skep.cli.install.machines import WHY
 from skep.specs.compose.builds import ServiceBuild
 
 
@@ -21,18 +22,22 @@ class Pull(Enum):
 class StackOptions:
     """The flags of a command, and the facts that only the folder has.
 
+    why: the command, for the stacks' histories.
+    named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
     skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
     builds_again: the command builds after its plan, so the plan has the builds from before.
     is_outdated: whether a build's source has changed since.
     login_for: returns the folder's credentials for an image's registry, or "".
     """
 
+    why: str = WHY
     timeout_s: float = WAIT_S
     adopt: bool = False
     no_backup: bool = False
     rollback_on_failure: bool = False
     pull: Pull = Pull.NO
     is_rebuild: bool = False
+    named: Collection[str] = ()
     skipped: Collection[str] = ()
     builds_again: bool = False
     is_outdated: Callable[[ServiceBuild], bool] = lambda _: False

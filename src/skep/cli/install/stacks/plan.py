@@ -1,7 +1,7 @@
 """Words the plan for a folder's stacks."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
@@ -27,6 +27,7 @@ _ACTIONS = {
     Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
     Verdict.MOVED: "deploy again, because of --pull",
+    Verdict.NAMED: "deploy again",
 }
 
 _NO_SECOND_QUESTION = "skep prints them during the deploy, and does not ask again. Changed services may restart."
@@ -42,12 +43,14 @@ class StacksPlan:
 
     is_settled: the stacks were compared, and an install would report none of them as failed.
     obstacles: the reasons why the lines may lack a restart.
+    generations: those of the compared stacks that the server has.
     """
 
     lines: Sequence[str]
     has_work: bool
     is_settled: bool = True
     obstacles: tuple[str, ...] = ()
+    generations: Mapping[str, int] = field(default_factory=dict)
 
 
 def plan_stacks(
@@ -68,8 +71,7 @@ def plan_stacks(
     obstacles = []
     for name in _in_order(found.needs):
         stack = found.due[name]
-        undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
-        action = _ACTIONS[found.verdicts[name]] + undone
+        action = _ACTIONS[found.verdicts[name]] + found.overridden(name)
         try:
             plan = server.plan(name, [found.due[other] for other in sorted(found.needs[name])])
         except CommandError as error:
@@ -81,12 +83,17 @@ def plan_stacks(
         untold = (line for line in _lines(_folder_remarks(stack, found.specs)) if line not in changes)
         lines += [f"stack/{name}: {action}", *changes, *untold]
     return StacksPlan(
-        [*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned(), tuple(obstacles)
+        [*lines, *found.abandoned(), *found.notes()],
+        bool(found.due),
+        not found.abandoned(),
+        tuple(obstacles),
+        found.generations,
     )
 
 
 def _uncompared(stacks: Sequence[FolderStack], options: StackOptions, cause: str, *, is_new: bool) -> StacksPlan:
     """The plan when the server's stacks cannot be read. `cause` is empty if there is no server to ask."""
+    stacks = [stack for stack in stacks if stack.spec.name not in options.skipped]
     by_name = {stack.spec.name: stack for stack in stacks}
     lines = []
     for name in () if options.pull is Pull.ONLY else _in_order(needs_of([stack.spec for stack in stacks])):

@@ -7,7 +7,6 @@ from typing import Any
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError, is_refused_for
-from skep.cli.install.machines import WHY
 from skep.cli.install.older_servers import without_compose_key, without_new_defaults
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.output import INDENT, remark_line, remarks_of
@@ -15,7 +14,7 @@ from skep.cli.sender import SENDER, sender_body
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.stack_reader import located
 from skep.cli.stack_tables import plan_lines
-from skep.cli.tables import View, objects, rollback_detail, shown_state
+from skep.cli.tables import View, objects, rollback_detail, shown_state, stopped_services
 from skep.cli.wait import Goal, goals
 from skep.model.delivery import DeliveryView
 from skep.model.remarks import Remark, Severity
@@ -43,6 +42,7 @@ class DeployedStack:
     reasons: those of its conditions. trouble: its state, unless it is ready.
     undone: describes skep's rollback of its last deploy, if there was one.
     services: their full names, by their names in the file.
+    is_stopped: a user has stopped it, or one of its services.
     """
 
     generation: int
@@ -50,6 +50,7 @@ class DeployedStack:
     trouble: str
     undone: str
     services: Mapping[str, str]
+    is_stopped: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,11 +100,12 @@ class StackServer:
         deliveries = {view["stack"]: _delivery(view) for view in self.client.get("/v1/deliveries")}
         views = [view for view in objects(self.client.get("/v1/status")) if not view["removed"]]
         stacks = (view for view in views if view["kind"] == "stack" and view["name"] not in skipped)
+        unmanaged = () if self.options.named else self.client.get("/v1/unmanaged-stacks")
         return ServerObjects(
             stacks={view["name"]: _deployed_stack(view) for view in stacks},
             deliveries=deliveries,
             workloads=[view["name"] for view in views if view["kind"] == "workload" and not view["stack"]],
-            unmanaged=[view["name"] for view in self.client.get("/v1/unmanaged-stacks") if view["name"] not in skipped],
+            unmanaged=[view["name"] for view in unmanaged if view["name"] not in skipped],
         )
 
     def plan(self, name: str, request: Sequence[FolderStack]) -> DeployEffects:
@@ -134,7 +136,8 @@ class StackServer:
 
     def apply(self, request: Sequence[FolderStack], generations: Mapping[str, int]) -> list[tuple[Goal, DeployEffects]]:
         """Deliver these stacks, unless one has left its entry in `generations`. The deploys go on afterwards."""
-        body = {**self._body(request), "why": WHY, "marks": {stack.spec.name: stack.mark for stack in request}}
+        marks = {stack.spec.name: stack.mark for stack in request}
+        body = {**self._body(request), "why": self.options.why, "marks": marks}
         if generations:
             body["ifGenerations"] = [{"key": f"stack/{name}", "generation": at} for name, at in generations.items()]
         changes = self._send("/v1/apply", request, body)
@@ -220,6 +223,7 @@ def _deployed_stack(view: View) -> DeployedStack:
         trouble="" if state.word == "Ready" else ": ".join(filter(None, (state.word, state.detail))),
         undone=rollback_detail(view),
         services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
+        is_stopped=bool(view.get("stopped") or stopped_services(view)),
     )
 
 

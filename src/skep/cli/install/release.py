@@ -1,0 +1,120 @@
+"""The calls of `skep deploy` to the servers' API. The plan and the deploys are those of an install."""
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
+
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.install.builds import ancestry_warnings, announce_or_warn, builds_of
+from skep.cli.install.defaults import DefaultsSwitch
+from skep.cli.install.logins import ServerLogins
+from skep.cli.install.report import probed_domain_lines
+from skep.cli.install.repositories import pending_repositories
+from skep.cli.install.servers import SERVERS_PATH
+from skep.cli.install.source import source_of
+from skep.cli.install.stacks.comparison import Comparison
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
+from skep.cli.install.stacks.server import StackServer
+from skep.cli.output import say
+from skep.cli.polling import poll
+from skep.cli.wait import Goal, wait_for
+from skep.installation.folder import Folder
+from skep.installation.server_settings import FolderSettings
+from skep.installation.surroundings import Preview
+from skep.planner.stacks.delivery import held_back
+from skep.specs.compose.folder import FolderStack
+from skep.specs.endpoints import SshTarget
+
+T = TypeVar("T")
+
+SOURCE_DEPLOYS = (
+    "nothing was deployed, because this site deploys from git. Run `skep build` if a service has `build:`. "
+    "Then commit the folder, and `git push`"
+)
+
+
+@dataclass
+class ApiRelease:
+    """Implements `Release`. `stacks` also has the skipped ones, because only the whole folder shows a moved volume."""
+
+    folder: Folder
+    settings: FolderSettings
+    stacks: Sequence[FolderStack]
+    options: StackOptions
+    logins: ServerLogins
+    _servers: Sequence[SshTarget] = ()
+    _plan: StacksPlan = field(default_factory=lambda: StacksPlan((), has_work=False))
+    _has_delivered: bool = False
+
+    @property
+    def chosen(self) -> list[FolderStack]:
+        """The stacks to build and deploy."""
+        return [stack for stack in self.stacks if stack.spec.name not in self.options.skipped]
+
+    @property
+    def _client(self) -> Client:
+        return self.logins.client(self._servers)
+
+    def take_stacks(self, stacks: Sequence[FolderStack]) -> None:
+        """Deploy these stacks, which differ from the planned ones only in the tags of their builds."""
+        self.stacks = stacks
+
+    def begin_login(self, server: SshTarget) -> None:
+        self.logins.begin(server)
+
+    def preview(self, servers: Sequence[SshTarget]) -> Preview:
+        self._servers = servers
+        self._with_retries(self._require_installed)
+        self._with_retries(self._require_repositories)
+        warnings = self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds_of(self.chosen)))
+        self._plan = plan_stacks(self._client, self.stacks, self.options)
+        return Preview({"Stacks": [*self._plan.lines, *warnings]}, content_differs=self._plan.has_work)
+
+    def _require_installed(self) -> None:
+        """Raise CommandError if the servers follow a source, or lack the folder's defaults."""
+        if source_of(self._client):
+            raise CommandError(f"{SOURCE_DEPLOYS}. To stop following git, as skep.toml asks, run `skep install`")
+        expected = self._client.get(SERVERS_PATH)
+        if DefaultsSwitch(self.folder.marker.defaults).is_due(expected["defaults"]):
+            raise CommandError("nothing was changed, because the last install has not finished. Run `skep install`")
+
+    def _require_repositories(self) -> None:
+        """Raise CommandError if a stack has its backups in a repository that no install has opened."""
+        specs = [stack.spec for stack in self.chosen]
+        if not any(spec.contents.policies for spec in specs):
+            return
+        pending = pending_repositories(self._client, self.settings)
+        if blocked := held_back(specs, {repository.name: repository.network for repository in pending}):
+            names = ", ".join(repository.name for repository in pending)
+            raise CommandError(
+                f"nothing was changed: a new volume of {', '.join(sorted(blocked))} could start without its backups, "
+                f"because the servers lack this folder's settings or secrets of repository {names}. Run `skep install`"
+            )
+
+    def deliver(self, require_lock: Callable[[], None]) -> None:
+        require_lock()
+        self._has_delivered = True
+        announce_or_warn(self._client, self.settings.name, builds_of(self.chosen))
+        deliver_stacks(self._client, self.stacks, self.options, told=self._plan.lines, require_lock=require_lock)
+        self._require_running()
+
+    def _require_running(self) -> None:
+        """Raise CommandError unless each stack runs the folder's version, also one that needed no deploy."""
+        server = StackServer(self._client, self.stacks, replace(self.options, pull=Pull.NO))
+        found = self._with_retries(lambda: Comparison(server))
+        if failures := found.not_running():
+            raise CommandError("\n".join(failures))
+        untouched = sorted(found.generations.items() & self._plan.generations.items())
+        if goals := [Goal(f"stack/{name}", generation) for name, generation in untouched]:
+            wait_for(self._client, goals, self.options.timeout_s, names_domains=False)
+
+    def domain_lines(self) -> list[str]:
+        """The stacks' domains, and whether each answers now. Empty if the command has not got as far as the deploys."""
+        return probed_domain_lines(self._client, self.options.named) if self._has_delivered else []
+
+    def _with_retries(self, call: Callable[[], T]) -> T:
+        return next(poll(self._client, call, say, deadline_s=time.monotonic() + self.options.timeout_s))

@@ -1,0 +1,84 @@
+"""Runs `skep deploy`: an install's lock, serial, builds and stacks, without its steps on the hosts."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from skep.installation.folder import Folder
+from skep.installation.hosts.host import on_each_host
+from skep.installation.serial import next_stamp, require_lock
+from skep.installation.surroundings import Builder, Connect, Console, Preview
+from skep.installation.visit import HostVisit
+from skep.model.errors import RefusedError
+from skep.planner.installation.deploy import deploy_refusals, deploy_warnings, serving
+from skep.planner.installation.survey import Consent, InstallationSurvey, Wanted, addresses
+from skep.specs.endpoints import SshTarget
+
+
+class Release(Protocol):
+    """The leader's side of a deploy. Calls block."""
+
+    def begin_login(self, server: SshTarget) -> None:
+        """Start the login to a server, which the later calls then prefer. Neither waits nor raises."""
+
+    def preview(self, servers: Sequence[SshTarget]) -> Preview:
+        """Compare the stacks with the store. Raises a SkepError if the servers need an install first."""
+
+    def deliver(self, require_lock: Callable[[], None]) -> None:
+        """Deploy the due stacks. Raises a SkepError unless the folder's version of all was seen running."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deployer:
+    """One run of `skep deploy`. `holder` names it in the lock, which a dry run does not take."""
+
+    folder: Folder
+    wanted: Wanted
+    connect: Connect
+    release: Release
+    builder: Builder
+    console: Console
+    holder: str
+
+    async def run(self, consent: Consent, *, is_dry: bool = False) -> bool:
+        """Build and deploy, and return whether there was work to do. Raises as `Release.deliver` does."""
+
+        def begin_login(address: str) -> None:
+            if address == self.wanted.managers[0]:
+                self.release.begin_login(visit.targets[address])
+
+        visit = HostVisit(
+            self.folder, self.connect, self.holder, locks=not is_dry, on_locked=begin_login, is_brief=True
+        )
+        async with visit:
+            survey = await self._survey(visit, consent)
+            preview = self.release.preview([visit.targets[host.address] for host in serving(survey)])
+            usable = [host for host in visit.own if host.has_engine]
+            builds = await self.builder.plan(usable, visit.hosts, needs_all=False)
+            self.console.show({"Builds": builds.lines, **preview.sections}, list(deploy_warnings(survey)))
+            has_work = preview.content_differs or bool(builds.builder)
+            if is_dry:
+                return has_work
+            if has_work:
+                self.console.confirm()
+            has_built = bool(builds.builder) and await self.builder.build(visit.hosts[builds.builder])
+            has_changes = has_built or preview.content_differs
+            if has_changes:  # a needless stamp would outdate all other copies of the folder
+                await self._stamp(visit)
+            self.release.deliver(lambda: require_lock(visit.hosts[host.address] for host in visit.own))
+        return has_changes
+
+    async def _survey(self, visit: HostVisit, consent: Consent) -> InstallationSurvey:
+        """Lock the hosts, and read their stamps. Raises RefusedError if this folder must not deploy."""
+        await visit.add_listed()
+        states = tuple(visit.states[address] for address in visit.targets if address in visit.states)
+        survey = InstallationSurvey(self.wanted, consent, states, visit.silent)
+        if reasons := deploy_refusals(survey):
+            raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
+        return survey
+
+    async def _stamp(self, visit: HostVisit) -> None:
+        """Raise the serial. A host that no install has set up stays untouched."""
+        stamp = next_stamp(self.folder.marker, visit.own, self.wanted.stamp.version)
+        self.folder.save_marker(replace(self.folder.marker, serial=stamp.serial, change=stamp.change))
+        await on_each_host(addresses(visit.own), lambda address: visit.hosts[address].stamp(stamp))
