@@ -325,7 +325,7 @@ def test_errors_of_the_server_are_a_sentence_and_exit_1(shell: Shell, front: Fro
 
 def test_events_since_a_number_or_a_time(shell: Shell, front: FrontDouble) -> None:
     front.log = [Event(1, 10.0, "workload/web", "Missing", "long ago"), Event(2, 4e9, "workload/web", "Dead", "new")]
-    for since in ("1", "10m"):
+    for since in ("1", "10m", "2026-01-02", "2026-01-02 03:00+01:00"):
         result = shell.skep("events", "--since", since)
         assert [line.split()[0] for line in result.out.splitlines()] == ["SEQ", "2"]
     result = shell.skep("events", "--since", "yesterday")

@@ -40,6 +40,8 @@ def test_logs_since(shell: Shell) -> None:
         "workload/web",
     ]
     assert len(shell.skep("logs", "--since", "10m").out.splitlines()) == 1
+    assert shell.skep("logs", "--since", "1970-01-01T00:00") == shell.skep("logs")
+    assert shell.skep("logs", "--since", "9999-01-01").out == ""
 
 
 def test_a_name_that_nothing_has_is_told(shell: Shell) -> None:

@@ -1,5 +1,7 @@
 """The table of all commands and their options. A new command is a function in `commands/` and a row here."""
 
+from dataclasses import replace
+
 import click
 
 from skep.cli.parameters import Command, argument, option, switch
@@ -8,13 +10,13 @@ from skep.cli.values import (
     count,
     days,
     duration,
+    event_start,
     given_name,
     log_start,
     node_name,
     port_pair,
     restore_point,
     restore_time,
-    since,
     tail,
 )
 
@@ -95,14 +97,14 @@ IF_GENERATION = option(
     convert=count,
     help="Fail unless the object is at generation N. Use 0 to require that it does not exist.",
 )
-FOLLOW = switch("follow", "--follow", help="Keep printing new events. With -o json, one event per line.")
+FOLLOW = switch("follow", "-f", "--follow", help="Keep printing new events. With -o json, one event per line.")
 SINCE = option(
     "since",
     "--since",
-    metavar="SEQ|DURATION",
-    convert=since,
-    default=(0, 0.0),
-    help="Show only events after this number, or newer than a duration such as 10m.",
+    metavar="TIME|DURATION|SEQ",
+    convert=event_start,
+    default="0",
+    help="Show only events since a time such as 2026-01-02T15:04:05, of the last 10m, or after this number.",
 )
 PLUGINS = argument("names", metavar="NAME…", many=True)
 PLUGINS_TO_START = argument("names", metavar="NAME… [-- FLAG…]", many=True)
@@ -126,6 +128,11 @@ ONCE = switch("once", "--once", help="Print the whole overview and exit.")
 
 REPLICA = argument("name", metavar="NAME[.REPLICA]", completes="replica")
 PREVIOUS = switch("previous", "-p", "--previous", help="Show the output from before the last backup or stop.")
+LOG_LINES = (
+    option("tail", "-n", "--tail", metavar="N", convert=tail, help="Last lines of each container. [default: all]"),
+    switch("timestamps", "-t", "--timestamps", help="Show the time of each line, in UTC."),
+    switch("no_prefix", "--no-prefix", help="Omit the replica and node before each line."),
+)
 LOG_OPTIONS = (
     switch("follow", "-f", "--follow", help="Keep printing new output, also of new replicas."),
     option(
@@ -136,14 +143,12 @@ LOG_OPTIONS = (
         default=(0, None),
         help="Show only output since a time such as 2026-01-02T15:04:05, or of the last 10m.",
     ),
-    option("tail", "-n", "--tail", metavar="N", convert=tail, help="Last lines of each container. [default: all]"),
-    switch("timestamps", "-t", "--timestamps", help="Show the time of each line, in UTC."),
-    switch("no_prefix", "--no-prefix", help="Omit the replica and node before each line."),
+    *LOG_LINES,
     _output_option("text", "json"),
 )
 
 EXEC = (
-    argument("name", metavar="NAME[.REPLICA] [--] [COMMAND…]", completes="replica"),
+    argument("name", metavar="NAME [SERVICE] [--] [COMMAND…]", completes="stack replica"),
     switch("interactive", "-i", "--interactive", help="Forward the keyboard even if the output is redirected."),
     switch("tty", "-t", "--tty", help="Always allocate a terminal."),
     switch("no_tty", "-T", "--no-tty", help="Never allocate a terminal."),
@@ -349,6 +354,22 @@ def _stack_commands() -> tuple[Command, ...]:
     )
 
 
+def _short_commands() -> tuple[Command, ...]:
+    """The daily commands of `skep stack`, without that word."""
+    rows = {row.path[1]: replace(row, name=row.path[1], short_for=row.name) for row in _stack_commands()}
+    ps = replace(rows["ps"], function="stacks:ps_all", parameters=[STACK_NAME, *rows["ps"].parameters[1:]])
+    return (ps, rows["restart"], rows["rollback"])
+
+
+def _logs_command() -> Command:
+    name = argument("name", metavar="[NAME]", required=False, default="", completes="stack key")
+    follow = switch("follow", "-f", "--follow", help="Keep printing new lines.")
+    text = "Start at a time such as 2026-01-02T15:04:05, or 10m ago. Decisions also start after an event's number."
+    since = option("since", "--since", metavar="TIME|DURATION", default="0", help=text)
+    output = _output_option("text", "table", "json", "yaml")
+    return Command("logs", "logs:logs", [name, SERVICES, follow, since, PREVIOUS, *LOG_LINES, output])
+
+
 def _source_commands() -> list[Command]:
     commit = option(
         "commit", "--wait-for", metavar="COMMIT", convert=commit_id, help="Wait until this commit has succeeded."
@@ -488,7 +509,7 @@ def _maintain_command() -> Command:
 
 def _run_commands() -> tuple[Command, ...]:
     name = argument("name", metavar="NAME", completes="workload")
-    and_command = argument("name", metavar="NAME [--] COMMAND…", completes="workload")
+    and_command = argument("name", metavar="NAME [SERVICE] [--] COMMAND…", completes="stack workload")
     run = argument("run_name", metavar="[RUN]", required=False, default="")
     deadline = option(
         "timeout_s",
@@ -684,11 +705,8 @@ COMMANDS = (
             TIMEOUT,
         ],
     ),
-    Command(
-        "logs",
-        "events:logs",
-        [argument("key", metavar="[KEY]", required=False, default="", completes="key"), FOLLOW, SINCE, OUTPUT],
-    ),
+    *_short_commands(),
+    _logs_command(),
     Command("exec", "exec:exec_command", [*EXEC], failure_code=EXEC_FAILED, passes_on="command", runs_command=True),
     Command(
         "forward",
@@ -831,8 +849,9 @@ COMMANDS = (
 TASKS = {
     "First steps": ("init", "install", "deploy", "status", "open"),
     "Deploy and run services": ("stack", "build", "source", "secret", "workload", "job", "run"),
+    "Restart and roll back": ("restart", "rollback"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
-    "Watch and troubleshoot": ("top", "events", "logs", "exec", "forward", "doctor", "notify"),
+    "Watch and troubleshoot": ("ps", "top", "events", "logs", "exec", "forward", "doctor", "notify"),
     "Keep and recover data": ("volume", "recover", "resume"),
     "Manage hosts": ("node", "drain", "activate", "maintain", "cluster", "group", "uninstall"),
     "Run skep's own server": (

@@ -20,29 +20,34 @@ REPLICAS_ASK_S = 2.0
 """Timeout for completing replicas. The server may take a second to refresh those of a workload."""
 
 
-def complete_names(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
-    """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
+def complete_names(kinds: str, begun: str, values: Mapping[str, Any]) -> list[str]:
+    """Names of these kinds, such as `group` or `stack key`, with the prefix `begun`. Empty if no server responds."""
     try:
-        if kind == "secret":
+        if kinds == "secret":
             return _secret_names(begun)
         with closing(find_client(values)) as client:
             client.on_stale = lambda _: None
             client.stop_prompts()
-            if kind == "service":
-                stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
-                names = [plain(member["slot"]) for view in stacks for member in view["members"]]
-            elif kind == "set":
-                found = client.get(stack_path(values.get("name") or "", "backups?stored=true"), ASK_S)
-                names = [plain(short_id(view["id"])) for view in found["sets"]]
-            elif kind == "snapshot":
-                names = _snapshot_ids(client, values.get("name") or "", values.get("cluster") or "")
-            elif kind == "replica":
-                names = _replica_names(client, begun)
-            else:
-                names = _names(client, kind)
+            names = {name for kind in kinds.split() for name in _candidates(client, kind, begun, values)}
         return sorted(name for name in names if name.startswith(begun))
     except SkepError:
         return []
+
+
+def _candidates(client: Client, kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
+    """The names of one kind. Some kinds belong to the stack or volume that the line has named before."""
+    owner = values.get("name") or ""
+    if kind == "service":
+        stacks = [view for view in client.get("/v1/stacks", ASK_S) if owner in (view["name"], view["key"])]
+        return [plain(member["slot"]) for view in stacks for member in view["members"]]
+    if kind == "set":
+        found = client.get(stack_path(owner, "backups?stored=true"), ASK_S)
+        return [plain(short_id(view["id"])) for view in found["sets"]]
+    if kind == "snapshot":
+        return _snapshot_ids(client, owner, values.get("cluster") or "")
+    if kind == "replica":
+        return _replica_names(client, begun)
+    return _names(client, kind)
 
 
 def _secret_names(begun: str) -> list[str]:

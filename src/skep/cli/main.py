@@ -16,6 +16,7 @@ from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
+from skep.cli.service_names import resolve_service
 from skep.installation.selection import FOLDER_FLAG, selected_marker
 from skep.model.errors import SkepError, leaf_errors
 
@@ -74,7 +75,7 @@ def _parse_and_run(arguments: list[str]) -> int:
         if COMPLETION_VARIABLE in os.environ:
             printing(lambda: parser.complete(arguments))
         command, values = printing(lambda: parser.read(arguments))
-        return run(command, values)
+        return run(command, values, arguments)
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:
@@ -89,9 +90,9 @@ def _parse_and_run(arguments: list[str]) -> int:
         return 1
 
 
-def run(command: Command, values: dict[str, Any]) -> int:
+def run(command: Command, values: dict[str, Any], arguments: list[str]) -> int:
     """Run the command, flush its output and return its exit code."""
-    code = _exit_code_of(command, lambda: _call(command, values))
+    code = _exit_code_of(command, lambda: _call(command, values, arguments))
     return _exit_code_of(command, flush) or code
 
 
@@ -106,18 +107,21 @@ def _exit_code_of(command: Command, act: Callable[[], int | None]) -> int:
         return command.failure_code or 1
 
 
-def _call(command: Command, values: dict[str, Any]) -> int | None:
+def _call(command: Command, values: dict[str, Any], arguments: list[str]) -> int | None:
     """Call the command's function, with a client if its row asks for one."""
     if FOLDER_FLAG.path is not None:
         selected_marker()  # a wrong -C is an error, also for a command that would not look at it
     if not command.client:
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
-    options = {option.name: values.pop(option.name) for option in CONNECTION}
+    options = {option.name: values[option.name] for option in CONNECTION}
     if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
     with closing(find_client(options)) as client:
-        return command.load()(client, **command.fixed, **values)
+        if command.runs_command:
+            values = resolve_service(client, command, values, arguments)
+        own = {name: value for name, value in values.items() if name not in options}
+        return command.load()(client, **command.fixed, **own)
 
 
 def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:

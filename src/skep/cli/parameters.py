@@ -26,6 +26,7 @@ class Command:
     failure_code: replaces exit codes 1 and 2 for errors.
     passes_on: the keyword that receives the words after `--`.
     runs_command: those words may also start at the second argument, without `--`, as in `docker exec`.
+    short_for: the command that this one abbreviates, such as `stack ps`.
     """
 
     name: str
@@ -37,10 +38,16 @@ class Command:
     failure_code: int | None = None
     passes_on: str = ""
     runs_command: bool = False
+    short_for: str = ""
 
     @property
     def path(self) -> tuple[str, ...]:
         return tuple(self.name.split())
+
+    @property
+    def full_path(self) -> tuple[str, ...]:
+        """The path of the command's long form."""
+        return tuple(self.short_for.split()) or self.path
 
     def load(self) -> Callable[..., int | None]:
         """Import the function, which returns an exit code or None."""
@@ -77,7 +84,7 @@ def option(
 ) -> click.Parameter:
     """An option with a value. The first of its `choices` is the default. `more` goes to Click.
 
-    many: collects a tuple. completes: the kind of names for shell completion, such as workload or file.
+    many: collects a tuple. completes: the kinds of names for shell completion, such as `stack key` or `file`.
     """
     if choices:
         more = {"default": choices[0], "show_default": True} | more

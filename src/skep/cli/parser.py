@@ -3,9 +3,11 @@
 from typing import Any, NoReturn
 
 import click
+from click.shell_completion import CompletionItem
 
 import skep
 from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, STACK_TASKS, TASKS
+from skep.cli.completion import complete_names
 from skep.cli.folder_option import folder_option
 from skep.cli.parameters import Command
 
@@ -25,7 +27,6 @@ COMMAND_HINTS = {
     "cordon": _DRAIN,
     "uncordon": _ACTIVATE,
     "service": "skep manages services as workloads. To list them, run `skep workload ls`.",
-    "ps": f"To list workloads, run `skep workload ls`. {_REPLICAS}",
     "get": "Run `skep status`, `skep workload ls`, `skep group ls` or `skep node ls`.",
     "describe": _DESCRIBE,
     "node drain": _DRAIN,
@@ -46,8 +47,6 @@ COMMAND_HINTS = {
 }
 """What to run instead of the commands that users know from docker and kubectl."""
 
-CONTAINER_LOG_OPTIONS = ("--tail", "-n", "--timestamps", "-t", "--no-prefix", "--previous", "-p")
-
 Read = tuple[Command, dict[str, Any]]
 
 
@@ -67,6 +66,8 @@ def complete(arguments: list[str]) -> NoReturn:
 def _help(row: Command) -> str:
     """The function's docstring. Placeholders are filled in for the commands that several kinds share."""
     text = row.load().__doc__ or ""
+    if row.short_for:
+        return text.replace(f"  skep {row.short_for} ", f"  skep {row.name} ")
     return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
 
 
@@ -113,9 +114,8 @@ class TableCommand(click.Command):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            if self.row.path == ("logs",) and error.option_name in CONTAINER_LOG_OPTIONS:
-                ctx.fail(f"{error.message} For the output of containers, run `skep workload logs NAME`.")
-            if self.row.path[0] == "stack" and (hint := _stack_option_hint(self.row.path[1], error.option_name)):
+            path = self.row.full_path
+            if path[0] == "stack" and (hint := _stack_option_hint(path[1], error.option_name)):
                 ctx.fail(f"{error.message} {hint}")
             raise
         except click.MissingParameter as error:
@@ -124,9 +124,15 @@ class TableCommand(click.Command):
                 raise click.MissingParameter(hint, ctx, error.param) from error
             raise
 
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        """Offer options and, where a command to run may begin, the services of the named stack."""
+        if self.row.runs_command and not self._passed[self.row.passes_on] and not incomplete.startswith("-"):
+            return [CompletionItem(name) for name in complete_names("service", incomplete, ctx.params)]
+        return super().shell_complete(ctx, incomplete)
+
     def _split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
         """Separate this command's own words from those that it passes on, which are returned under their keyword."""
-        if self.row.path[0] == "stack":
+        if self.row.full_path[0] == "stack":
             return self._without_docker_spellings(words), {}
         if not self.row.passes_on:
             return words, {}

@@ -27,14 +27,27 @@ def duration(text: str) -> float:
     return found_s
 
 
-def since(text: str) -> tuple[int, float]:
-    """Parse an event number or a duration into (number, seconds). The unused part is 0."""
+class EventStart(NamedTuple):
+    """The events to show: after a number, since a wall time, or of the last seconds. Unused parts are 0."""
+
+    seq: int = 0
+    at_s: float = 0.0
+    ago_s: float = 0.0
+
+    def earliest_s(self) -> float:
+        """The wall time of the oldest event to show."""
+        return time.time() - self.ago_s if self.ago_s else self.at_s
+
+
+def event_start(text: str) -> EventStart:
+    """Parse an event's number, a duration ago or a time, or raise ValueError."""
     if _is_number(text):
-        return int(text), 0.0
-    ago_s = seconds(text)
-    if ago_s is None:
-        raise ValueError(f"{text!r} is neither an event number nor a duration such as 10m")
-    return 0, ago_s
+        return EventStart(seq=int(text))
+    if (ago_s := seconds(text)) is not None:
+        return EventStart(ago_s=ago_s)
+    with suppress(ValueError):
+        return EventStart(at_s=parse_time_ns(text) / 10**9)
+    raise ValueError(f"{text!r} is neither a time such as 2026-01-02T15:04, a duration such as 10m nor an event number")
 
 
 def log_start(text: str) -> tuple[int, float | None]:

@@ -1,8 +1,7 @@
-"""The commands `events` and `logs`."""
+"""The command `events`, and the events that `logs` prints."""
 
 import json
 import sys
-import time
 from typing import Any
 
 from skep.cli import tables
@@ -11,15 +10,16 @@ from skep.cli.client import Client
 from skep.cli.event_polls import poll_events
 from skep.cli.keys import event_key, warn_if_misspelt
 from skep.cli.output import emit, flush, is_utf8, moment, plain, printable_json, say, show
+from skep.cli.values import EventStart
 
 
-def events(client: Client, follow: bool, since: tuple[int, float], form: str) -> None:
+def events(client: Client, follow: bool, since: EventStart, form: str) -> None:
     """List events, oldest first.
 
     \b
     Examples:
-      skep events --since 10m
-      skep events --follow
+      skep events --since 2026-01-02T03:00
+      skep events --since 10m --follow
       skep events --since 120 -o json
     """
     if follow:
@@ -29,19 +29,8 @@ def events(client: Client, follow: bool, since: tuple[int, float], form: str) ->
     emit(found, form, lambda: show(tables.events(found), "No events found."))
 
 
-def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
-    """Show skep's decisions. For containers, see `skep stack logs`.
-
-    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, stack/NAME,
-    cluster/NAME, repository/NAME, or a unique name. For the output of containers, use `skep workload logs` or
-    `skep stack logs`.
-
-    \b
-    Examples:
-      skep logs workload/web
-      skep logs web --follow
-      skep logs --since 10m
-    """
+def print_decisions(client: Client, key: str, follow: bool, since: EventStart, form: str) -> None:
+    """Print a line for each event of one object, or of all if `key` is empty."""
     named = event_key(client, key) if key else ""
     found = [] if follow else _read(client, named, since)
     is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
@@ -56,19 +45,19 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     emit(found, form, lambda: _EventColumns().lines(found))
 
 
-def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, Any]]:
-    number, ago_s = since
-    earliest_s = time.time() - ago_s if ago_s else 0.0
+def _read(client: Client, key: str, since: EventStart) -> list[dict[str, Any]]:
+    number = since.seq
+    earliest_s = since.earliest_s()
     return [
         event for event in _select(client, key, client.get(_query(key, number))) if event["atSeconds"] >= earliest_s
     ]
 
 
-def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
+def _follow(client: Client, key: str, since: EventStart, form: str) -> None:
     """Print events as they happen, until interrupted."""
     columns = _EventColumns()
-    number, ago_s = since
-    earliest_s = time.time() - ago_s if ago_s else 0.0
+    number = since.seq
+    earliest_s = since.earliest_s()
     for polled in poll_events(client, number, lambda after: _query(key, after), lambda all: _select(client, key, all)):
         batch = [found for found in polled if found["atSeconds"] >= earliest_s]
         for found, line in zip(batch, columns.lines(batch), strict=True):

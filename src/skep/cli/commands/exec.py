@@ -46,17 +46,18 @@ def exec_command(
 ) -> int:
     """Run a command or a shell in a replica.
 
-    NAME is a replica, such as web.3 or agent.NODE, or a workload, which selects a running replica. Without a COMMAND,
-    skep opens a shell. The command gets a terminal if stdin and stdout are terminals.
+    Name a stack and its SERVICE, or a workload such as shop_web. skep selects a running replica, unless you name one,
+    as in web.3 or agent.NODE. Without a COMMAND, skep opens a shell.
+    The command gets a terminal if stdin and stdout are terminals.
 
     The exit code is the command's own, 126 if it cannot start, 127 if it is not found, and 125 if skep fails.
 
     \b
     Examples:
-      skep exec web.3
-      skep exec -u root -w /etc web -- ls -l
-      skep exec db.1 -- pg_dump shop > shop.sql
-      skep exec db.1 -- psql shop < shop.sql
+      skep exec shop web
+      skep exec -u root -w /etc shop web.3 -- ls -l
+      skep exec shop db -- pg_dump shop > shop.sql
+      skep exec shop_db -- psql shop < shop.sql
     """
     if tty and no_tty:
         raise CommandError("--tty and --no-tty cannot be combined")

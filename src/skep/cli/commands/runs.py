@@ -34,16 +34,16 @@ OUTAGE_S = 120.0
 def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: bool, form: str, **options: Any) -> int:
     """Run a command once, in a new container of a service.
 
-    NAME is a workload, or a stack's service such as shop_web. The command gets the service's image, variables, secrets
-    and networks, but no ports and no input. skep prints its output, and Ctrl-C stops it.
+    Name a stack and its SERVICE, or a workload such as shop_web. The command gets the service's image, variables,
+    secrets and networks, but no ports and no input. skep prints its output, and Ctrl-C stops it.
     For a shell in a running replica, use `skep exec`.
 
     The exit code is the command's own, and 125 if it did not start or did not end by itself.
 
     \b
     Examples:
-      skep run shop_web -- app migrate
-      skep run --dry-run shop_db -- pg_resetwal /var/lib/postgresql/data
+      skep run shop web -- app migrate
+      skep run --dry-run shop db -- pg_resetwal /var/lib/postgresql/data
       skep run --detach --why "new index" shop_web -- app reindex
     """
     if not command:

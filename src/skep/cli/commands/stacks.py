@@ -53,8 +53,46 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
       skep stack ps shop
       skep stack ps shop web db
     """
-    listed = client.get(_path(name, "services", selected))
-    found = [{"service": service["name"], **replica} for service in listed for replica in service["replicas"]]
+    _print_replicas(client, [name], selected, quiet, no_trunc, form)
+
+
+def ps_all(client: Client, name: str | None, selected: tuple[str, ...], quiet: bool, no_trunc: bool, form: str) -> None:
+    """List the replicas of all stacks, or of one.
+
+    With a name, this is `skep stack ps`. For workloads outside stacks, use `skep workload ls`.
+
+    \b
+    Examples:
+      skep ps
+      skep ps shop web
+    """
+    names = [view["name"] for view in client.get("/v1/stacks")] if name is None else [name]
+    _print_replicas(client, names, selected, quiet, no_trunc, form)
+
+
+def _print_replicas(
+    client: Client, names: list[str], selected: tuple[str, ...], quiet: bool, no_trunc: bool, form: str
+) -> None:
+    found: list[View] = []
+    has_unknown = False
+    for name in names:
+        listed = client.get(_path(name, "services", selected))
+        found += [{"service": service["name"], **replica} for service in listed for replica in service["replicas"]]
+        has_unknown |= _warn_of_unknown(client, name, listed)
+        for outage in filter(None, map(outage_text, listed)):
+            sys.stderr.write(f"skep: warning: {outage}\n")
+    if quiet:
+        say(*(plain(replica["id"]) for replica in found if replica["id"]))
+        return
+    table = stack_tables.replicas(found, no_trunc)
+    lines = table.lines() if no_trunc else show_whole(table)
+    details = f"skep stack services {names[0]}" if len(names) == 1 else "skep status"
+    nothing = f"No replicas{' are known' if has_unknown else ''}" if names else "No stacks"
+    emit(found, form, lambda: lines if found else [f"{nothing}. See `{details}`."])
+
+
+def _warn_of_unknown(client: Client, name: str, listed: list[View]) -> bool:
+    """Warn of each service of a stack that should have replicas, but has no known one. True if there is any."""
     unknown = [
         service
         for service in listed
@@ -65,15 +103,7 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
         for service in unknown:
             why = service["detail"] or state.detail or f"the stack is {state.word}"
             sys.stderr.write(f"skep: warning: no replica of {plain(service['name'])} is known: {plain(why)}\n")
-    for outage in filter(None, map(outage_text, listed)):
-        sys.stderr.write(f"skep: warning: {outage}\n")
-    if quiet:
-        say(*(plain(replica["id"]) for replica in found if replica["id"]))
-        return
-    table = stack_tables.replicas(found, no_trunc)
-    lines = table.lines() if no_trunc else show_whole(table)
-    nothing = f"No replicas{' are known' if unknown else ''}. See `skep stack services {name}`."
-    emit(found, form, lambda: lines if found else [nothing])
+    return bool(unknown)
 
 
 def describe(client: Client, name: str, form: str) -> None:
@@ -106,7 +136,7 @@ def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -
 
     Merges the output of all services, or of the given ones, by time. With --follow, also shows services that are
     deployed later. If some output cannot be read, prints the rest, names the missing replicas and exits 1. For skep's
-    own decisions, use `skep logs`.
+    own decisions, use `skep logs NAME`.
 
     \b
     Examples:

@@ -1,0 +1,58 @@
+"""Reads `STACK SERVICE` in `skep exec` and `skep run`.
+
+Only the server can tell `skep exec shop web`, a shell in a service, from `skep exec web ls`, a command in a workload.
+The parser assumes the workload. If the name turns out to be a stack's, the line is read again without the service.
+"""
+
+from typing import Any
+
+from skep.cli import parser
+from skep.cli.client import Client
+from skep.cli.command_table import SERVERS
+from skep.cli.errors import CommandError
+from skep.cli.parameters import Command
+from skep.installation.selection import FOLDER_FLAG
+
+
+def resolve_service(client: Client, row: Command, values: dict[str, Any], arguments: list[str]) -> dict[str, Any]:
+    """Return the values that the command runs with, in which `name` is a workload or a replica."""
+    services = _services_of(client, values["name"])
+    if services is None:
+        return values
+    stack = values["name"].removeprefix("stack/")
+    choices = f"Its services: {', '.join(services) or 'none'}"
+    at = len(arguments) - len(values[row.passes_on])
+    if at == len(arguments) or arguments[at - 1] == "--":
+        raise CommandError(f"{stack} is a stack: name a service, as in `skep {row.name} {stack} SERVICE`. {choices}")
+    service = arguments[at]
+    if not any(_selects(service, name) for name in services):
+        raise CommandError(f"stack/{stack} has no service {service!r}. {choices}")
+    return {**_reread([*arguments[:at], *arguments[at + 1 :]], values), "name": f"{stack}_{service}"}
+
+
+def _reread(arguments: list[str], first: dict[str, Any]) -> dict[str, Any]:
+    """Parse the line without its service. Refuses options that lead away from the server that was asked."""
+    folder = FOLDER_FLAG.path
+    _, values = parser.read(arguments)
+    late = [option.opts[0] for option in SERVERS if values[option.name] != first[option.name]]
+    if FOLDER_FLAG.path != folder:
+        late.append("-C")
+    if late:
+        raise CommandError(f"put {' and '.join(late)} before the stack's name")
+    return values
+
+
+def _services_of(client: Client, name: str) -> list[str] | None:
+    """The services of the stack with this name or key. None if there is no such stack, or a workload has the name."""
+    stack = name.removeprefix("stack/")
+    if all(view["name"] != stack for view in client.get("/v1/stacks")):
+        return None
+    workloads = client.get("/v1/workloads")
+    if any(_selects(name, view["name"]) for view in workloads):
+        return None
+    return sorted(view["name"].removeprefix(f"{stack}_") for view in workloads if view["stack"] == stack)
+
+
+def _selects(word: str, name: str) -> bool:
+    """Whether the word is the name, or one of its replicas, such as web.3."""
+    return word == name or word.startswith(f"{name}.")
