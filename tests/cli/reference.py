@@ -28,7 +28,7 @@ COMMON = (DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
 
 GUIDES = {
     "install": "init, install, uninstall, secret",
-    "deploy": "stack, plan, apply, wait, delete",
+    "deploy": "stack, env, plan, apply, wait, delete",
     "git": "source",
     "jobs": "job, run",
     "data": "stack, volume, forward",

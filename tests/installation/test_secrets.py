@@ -11,9 +11,8 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.cli.commands.secrets import VALUE_BYTES_MAX
 from skep.cli.completion import complete_names
-from skep.installation.secrets import STORE_KEY, Secrets, key_path, previous_files
+from skep.installation.secrets import STORE_KEY, VALUE_BYTES_MAX, Secrets, key_path, previous_files
 from skep.model.errors import RefusedError
 from tests.cli.shell import PROGRAM, Result, exit_code, run_skep
 from tests.cli.terminal import Terminal

@@ -553,6 +553,7 @@ FOLDER_DEPLOYS = (
     switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
     NO_BACKUP,
 )
+ENV_STACK = argument("stack", metavar="STACK", completes="stack")
 SECRET = argument("name", metavar="NAME", completes="secret")
 
 COMMANDS = (
@@ -625,6 +626,11 @@ COMMANDS = (
         ],
         client=False,
     ),
+    Command("env ls", "env:ls", [ENV_STACK, OUTPUT], client=False),
+    Command(
+        "env set", "env:set_variables", [ENV_STACK, argument("words", metavar="NAME[=VALUE]…", many=True)], client=False
+    ),
+    Command("env unset", "env:unset", [ENV_STACK, argument("names", metavar="NAME…", many=True)], client=False),
     Command(
         "secret set",
         "secrets:set_secret",
@@ -848,7 +854,7 @@ COMMANDS = (
 
 TASKS = {
     "First steps": ("init", "install", "deploy", "status", "open"),
-    "Deploy and run services": ("stack", "build", "source", "secret", "workload", "job", "run"),
+    "Deploy and run services": ("stack", "build", "source", "env", "secret", "workload", "job", "run"),
     "Restart and roll back": ("restart", "rollback"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
     "Watch and troubleshoot": ("ps", "top", "events", "logs", "exec", "forward", "doctor", "notify"),
@@ -880,6 +886,7 @@ SECTIONS = {
     "volume": "List, pin, back up, restore, move and remove local volumes.",
     "cluster": "Show and clean the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
+    "env": "List, set and unset a stack's variables.",
     "secret": "Set, print, list and remove the secrets of an installation.",
     "certs": "Create, renew, revoke and list TLS certificates.",
     "notify": "Test the receivers of alerts.",

@@ -199,7 +199,11 @@ class TableGroup(click.Group):
     def _command(self, name: str) -> click.Command:
         row = self._rows[name]
         path = (*self._path, name)
-        return TableCommand(row) if row.path == path else TableGroup(path, name=name, help=SECTIONS[name])
+        return (
+            TableCommand(row)
+            if row.path == path
+            else TableGroup(path, name=name, help=SECTIONS[name], params=[folder_option(hidden=True)])
+        )
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by task, in one column. Click would cut long summaries off."""
@@ -216,6 +220,8 @@ class TableGroup(click.Group):
         try:
             return super().resolve_command(ctx, args)
         except click.NoSuchCommand as error:
+            if self._path == ("env",) and (len(args) == 1 or args[1].startswith("-")):  # `skep env STACK`
+                return super().resolve_command(ctx, ["ls", *args])
             if hint := COMMAND_HINTS.get(" ".join((*self._path, error.command_name))):
                 ctx.fail(f"{error.message} {hint}")
             names = [name for name in self._rows if name != "down"]  # too destructive to suggest

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from skep.installation.folder import display_path, writing
+from skep.installation.folder import Folder, display_path, writing
 from skep.installation.secrets import VALUE_BYTES_MAX, Secrets
 from skep.installation.stack_files import folder_files
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
@@ -22,55 +22,73 @@ def encrypt_env(secrets: Secrets, stack: str, *, replace: bool) -> Path | None:
     Returns the new place of the secret's previous file, if it had one. An interrupted call can be repeated.
     """
     name = f"{stack}{ENV_SECRET}"
-    plain = secrets.folder.stacks_path / stack / ENV_FILE
-    content = _plain_content(secrets, stack)
+    plain = env_path(secrets.folder, stack)
+    if not os.path.lexists(plain) and name in secrets.names():
+        raise RefusedError(f"{display_path(plain)} is encrypted already: see `skep secret get {name}`")
+    content = plain_content(plain)
+    if not content:
+        raise _wrong_size(plain)
     is_stored = name in secrets.names() and not replace and secrets.get(name) == content
     if not is_stored:
         secrets.check_name(name, replace=replace)
-    _prove(secrets, stack, content)
+    prove_encryption(secrets, stack, content)
     kept = None if is_stored else secrets.put(name, content, replace=replace)
-    if secrets.get(name) != _plain_content(secrets, stack):
-        raise RefusedError(f"{display_path(plain)} has changed meanwhile, and stays: repeat this with --replace")
-    with writing(plain):
-        plain.unlink()
+    remove_plain_file(secrets, stack)
     return kept
 
 
-def _plain_content(secrets: Secrets, stack: str) -> bytes:
-    """The bytes of the stack's `.env`. Raises a SkepError if it cannot become a secret."""
-    stacks = sorted(path.name for path in secrets.folder.stacks_path.glob("*") if path.is_dir())
+def remove_plain_file(secrets: Secrets, stack: str) -> None:
+    """Remove the stack's `.env`. Raises RefusedError unless its secret has the same content."""
+    plain = env_path(secrets.folder, stack)
+    if secrets.get(f"{stack}{ENV_SECRET}") != plain_content(plain):
+        advice = f"run `skep secret encrypt-env {stack} --replace`"
+        raise RefusedError(f"{display_path(plain)} has changed meanwhile, and stays: {advice}")
+    with writing(plain):
+        plain.unlink()
+
+
+def env_path(folder: Folder, stack: str) -> Path:
+    """The place of a stack's plain `.env`, which may be missing. Raises NotFoundError for an unknown stack."""
+    stacks = sorted(path.name for path in folder.stacks_path.glob("*") if path.is_dir())
     if stack not in stacks:
         advice = did_you_mean(stack, stacks) or f": name a folder in {STACKS}/, without its path"
-        raise NotFoundError(f"{secrets.folder.marker.name} has no stack {stack}{advice}")
-    path = secrets.folder.stacks_path / stack / ENV_FILE
-    if path.is_symlink():
-        raise RefusedError(f"{display_path(path)} is a link, whose target would stay plain: replace it by a copy")
-    if not path.exists() and f"{stack}{ENV_SECRET}" in secrets.names():
-        raise RefusedError(f"{display_path(path)} is encrypted already: see `skep secret get {stack}{ENV_SECRET}`")
+        raise NotFoundError(f"{folder.marker.name} has no stack {stack}{advice}")
+    return folder.stacks_path / stack / ENV_FILE
+
+
+def plain_content(path: Path) -> bytes:
+    """The bytes of a plain `.env`. Raises RefusedError if it is unreadable, or too large for a secret."""
     try:
         with path.open("rb") as file:
             content = file.read(VALUE_BYTES_MAX + 1)
     except OSError as error:
         raise RefusedError(unreadable("file", display_path(path), error)) from error
-    if not 0 < len(content) <= VALUE_BYTES_MAX:
-        raise RefusedError(f"{display_path(path)} must have 1 to {VALUE_BYTES_MAX} bytes, like each secret")
+    if len(content) > VALUE_BYTES_MAX:
+        raise _wrong_size(path)
     return content
 
 
-def _prove(secrets: Secrets, stack: str, content: bytes) -> None:
-    """Raise InvalidError unless all stacks are the same with only the plain file as with only the secret.
+def _wrong_size(path: Path) -> RefusedError:
+    return RefusedError(f"{display_path(path)} must have 1 to {VALUE_BYTES_MAX} bytes, like each secret")
+
+
+def prove_encryption(secrets: Secrets, stack: str, content: bytes) -> None:
+    """Raise a SkepError unless all stacks are the same with this content in the plain file as in the secret.
 
     Other stacks may read the file too. Their faults count only if the encryption causes them.
     """
+    path = env_path(secrets.folder, stack)
+    if path.is_symlink():
+        raise RefusedError(f"{display_path(path)} is a link, whose target would stay plain: replace it by a copy")
     cluster = secrets.folder.marker.name
-    before, broken = read_folder(_with_plain_file(secrets, stack), cluster)
+    before, broken = read_folder(_with_plain_file(secrets, stack, content), cluster)
     if stack in broken:
         raise InvalidError([*broken[stack], Fault("nothing was encrypted: correct the stack first")])
-    after, faults = read_folder(_with_secret(secrets, stack, content), cluster)
+    after, faults = read_folder(with_secret(secrets, stack, content), cluster)
     found = [fault for name in faults if name not in broken for fault in faults[name]]
     found += _changes(before, after)
     if found:
-        plain = display_path(secrets.folder.stacks_path / stack / ENV_FILE)
+        plain = display_path(path)
         why = (
             f"nothing was encrypted, because these stacks use {plain} as a file or through a link. To accept a change, "
             f"run `skep secret set {stack}{ENV_SECRET} < {plain}`, delete the file, and read the plan"
@@ -92,17 +110,22 @@ def _request(read: FolderStack) -> str:
     return request_text(replace(read.spec, contents=replace(contents, services=services)))
 
 
-def _with_plain_file(secrets: Secrets, stack: str) -> FolderFiles:
-    """The folder without the stack's secret."""
-    files = folder_files(secrets.folder, secrets)
+def _with_plain_file(secrets: Secrets, stack: str, content: bytes) -> FolderFiles:
+    """The folder without the stack's secret, and with this content in the plain file."""
+    folder = secrets.folder
+    files = folder_files(folder, secrets)
+    plain = os.path.realpath(folder.stacks_path / stack / ENV_FILE)
+
+    def read(path: str) -> bytes:
+        return content if os.path.realpath(folder.path / path) == plain else files.read(path)
 
     def entries(place: str) -> Collection[str]:
         return set(files.entries(place)) - ({f"{stack}{ENV_SECRET}{SUFFIX}"} if place == SECRETS else set())
 
-    return replace(files, entries=entries)
+    return replace(files, read=read, entries=entries)
 
 
-def _with_secret(secrets: Secrets, stack: str, content: bytes) -> FolderFiles:
+def with_secret(secrets: Secrets, stack: str, content: bytes) -> FolderFiles:
     """The folder as it will be: with the stack's secret, and without the plain file, also behind links."""
     folder = secrets.folder
     files = folder_files(folder, secrets)

@@ -10,7 +10,9 @@ from skep.specs.compose.variables import Variables
 Entry = tuple[str, str | None, Place]
 """A variable's name, value and line. A name without `=` has the value None."""
 
-_DOTENV_ENTRY = re.compile(
+BAD_LINE = "can't use this line: expected NAME=VALUE, with matching quotes"
+
+DOTENV_ENTRY = re.compile(
     r"""
     [ \t\xa0]*+ (?:export[ \t\xa0]++)? (?P<name>[\w.\-\[\]]++) [ \t\xa0]*+
     (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?>\\[\s\S]|[^'\\])*+) '
@@ -39,17 +41,21 @@ def parse_dotenv(
     report.count(CHARACTERS, len(text), Place(file))
     variables = Variables(ChainMap(dict(environment), found), report)
     line = 1
-    for match in _DOTENV_ENTRY.finditer(text.replace("\r", "\n")):
+    for match in DOTENV_ENTRY.finditer(text.replace("\r", "\n")):
         place = Place(file, line)
         report.count(VALUES, 1, place)
         line += match[0].count("\n")
-        unparsed = (match["other"] or "").strip()
-        if "\0" in match[0] or (unparsed and not unparsed.startswith("#")):
-            report.error(place, "can't use this line: expected NAME=VALUE, with matching quotes")
+        if is_bad_line(match):
+            report.error(place, BAD_LINE)
         elif name := match["name"]:
             if (value := _value(match, variables, place)) is not None:
                 found[name] = value
             yield name, value, place
+
+
+def is_bad_line(match: re.Match[str]) -> bool:
+    """Whether a match of `DOTENV_ENTRY` is neither a variable, a comment nor empty."""
+    return "\0" in match[0] or (match["other"] or "").strip()[:1] not in ("", "#")
 
 
 def _value(match: re.Match[str], variables: Variables, place: Place) -> str | None:
@@ -120,6 +126,8 @@ def note_values(entries: Iterable[Entry], file: str, report: Report) -> None:
     """Keep the values of these entries out of later messages, if their file is an encrypted `.env`."""
     if file in report.encrypted.files:
         for name, value, place in entries:
+            if value is not None:
+                report.encrypted.defined.add((file, name, value))
             if value:
                 report.encrypted.values.add((name, value))
                 _warn_about_template(value, place, report)
@@ -136,7 +144,7 @@ def warn_about_overrides(entries: Iterable[Entry], environment: Mapping[str, str
 def check_literal_names(text: str, entries: Iterable[Entry], file: str, report: Report) -> None:
     """Refuse an encrypted `.env` in which the literal format takes a line of a value for a name, which plans show."""
     if file in report.encrypted.files:
-        quoted = (match[0] for match in _DOTENV_ENTRY.finditer(text) if match["single"] or match["double"])
+        quoted = (match[0] for match in DOTENV_ENTRY.finditer(text) if match["single"] or match["double"])
         inner = {line.lstrip().partition("=")[0] for entry in quoted for line in entry.split("\n")[1:]}
         for place in [place for name, _, place in entries if name in inner][:1]:
             why = "as an env_file, this line of a quoted value would be a variable's name, which plans show"

@@ -51,6 +51,7 @@ class ServiceFiles:
                 self.report.differs(place, "the empty value stays empty", "takes the value from your environment")
         labels = self._with_defaults(service, "labels", {}, is_enabled)
         labels.update({name: "" for name, value in labels.items() if value is None})
+        self.report.encrypted.used.update(environment.items(), labels.items())
         service = service.without(*FILE_BACKED.values()) if self.report.as_compose else service.without()
         service.update(environment=environment, labels=labels)
         return service

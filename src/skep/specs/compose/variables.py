@@ -44,6 +44,7 @@ class Variables:
     def get(self, name: str, place: Place) -> str | None:
         """The value of a variable, or None if it is not set."""
         value = self.values.get(name)
+        self.report.encrypted.used.add((name, value))
         if value:
             self.report.count(CHARACTERS, len(value), place)
         if file := self.encrypted.get(name):
@@ -202,7 +203,7 @@ class Variables:
         if name == "PWD":
             return "write . in its place"
         secret = min(self.report.encrypted.files, default="")
-        file = f'{secret} (see "Passwords in .env" in docs/deploy.md)' if secret else ".env"
+        file = f"{secret} (see `skep env set --help`)" if secret else ".env"
         if re.search(r"(^|\.)volumes[.\[]", place.path):
             return f"add `{name}=VALUE` to {file}"
         return f"add `{name}=` to {file}, with a value if it needs one"
