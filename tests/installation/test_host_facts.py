@@ -190,3 +190,8 @@ def test_the_settings_that_a_swarm_refuses(tmp_path: Path, flags: str, config: o
     )
     script = REFUSED_SETTINGS.replace("/var/run/docker.pid", f"{tmp_path}/pid")
     assert output_of(f"{script}refused_settings", tmp_path).split() == refused.split()
+
+
+def test_autolock_is_known_without_a_quorum() -> None:
+    assert facts.swarm_state(defaultdict(str, engine=MANAGER, autolock="yes")).has_autolock
+    assert not facts.swarm_state(defaultdict(str, engine=MANAGER)).has_autolock

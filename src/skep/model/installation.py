@@ -99,6 +99,7 @@ class SwarmState:
     controllers: the controller names in the labels of its services. Empty without a quorum.
     published: the ports of those services.
     error: why the membership or the stores are unknown.
+    has_autolock: this manager's key is encrypted. Known also without a quorum.
     """
 
     membership: Membership = Membership.NONE
@@ -111,6 +112,7 @@ class SwarmState:
     error: str = ""
     controllers: tuple[str, ...] = ()
     published: frozenset[HostPort] = frozenset()
+    has_autolock: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -140,3 +140,9 @@ def test_lost_managers_that_return_with_a_quorum_stop_an_install() -> None:
     with pytest.raises(RefusedError, match="two copies of the Swarm"):
         site.install(overwrite=True, adopt=True, new_swarm=True)
     assert not site.network.changes
+
+
+def test_autolock_is_refused_before_any_key_is_revoked() -> None:
+    site = without(A, B)
+    change_swarm(site, C, has_autolock=True)
+    assert "the Swarm has autolock" in refusal(site)

@@ -184,6 +184,7 @@ def swarm_state(root: Facts) -> SwarmState:
         id=(info.get("Cluster") or {}).get("ID") or _swarm_id(root["certificate"]),
         node_id=info.get("NodeID", ""),
         address=info.get("NodeAddr", ""),
+        has_autolock=bool(root["autolock"]),
         managers=tuple(
             sorted(peer["Addr"].rpartition(":")[0].strip("[]") for peer in info.get("RemoteManagers") or ())
         ),

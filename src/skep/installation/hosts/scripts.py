@@ -241,6 +241,7 @@ engine_facts() {
         case $info in *'"Nodes":'[1-9]*) [ -z "${peers-}" ] || tell nodes node_addresses ;; esac
     fi
     tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
+    tell autolock yes_if grep -q ENCRYPTED "${root:-/var/lib/docker}/swarm/certificates/swarm-node.key"
     tell node_state cat "${root:-/var/lib/docker}/swarm/docker-state.json"
 }
 host_facts() {

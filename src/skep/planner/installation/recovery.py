@@ -54,7 +54,13 @@ def plan_recovery(
             "a leader within 20 s. If it does not, check their Docker and the network between them. Switch off a "
             f"manager that is beyond repair{causes}"
         )
-    return Recovery(_choose(left, wanted), len(managers), tuple(sorted(managers.difference(left))))
+    survivor = _choose(left, wanted)
+    if any(host.swarm.has_autolock for host in hosts if host.address == survivor):
+        raise RefusedError(
+            "the Swarm has autolock, with which Docker cannot recover it. Bring a majority of its managers back, and "
+            f"unlock them. If they are gone for good, rebuild the site with `skep install --restore`{causes}"
+        )
+    return Recovery(survivor, len(managers), tuple(sorted(managers.difference(left))))
 
 
 def _choose(left: Sequence[str], wanted: str) -> str:
