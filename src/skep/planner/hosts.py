@@ -6,7 +6,7 @@ A host is never started, replaced or destroyed. It joins or leaves its Swarm, an
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from ipaddress import ip_address
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from skep.model.engine import Node, Service
 from skep.model.errors import RejectedError
@@ -29,6 +29,12 @@ LISTED = "listed"
 
 CLOCK_OFF_MAX_S = 30.0
 """A Swarm's certificates and join tokens fail between hosts whose clocks are further apart."""
+
+_MESH_VPNS = IPv4Network("100.64.0.0/10")
+"""The range from which Tailscale and similar VPNs take their addresses."""
+
+_USUAL_PREFIX = {4: 24, 6: 64}
+"""The prefix of most subnets, by IP version."""
 
 _NODE_REMOVED = "its node was removed from the Swarm. Run `docker swarm leave --force` on it, and skep joins it again"
 _SECOND_COPY = "it manages a second copy of the Swarm, from before the recovery. Run `docker swarm leave --force` on it"
@@ -63,24 +69,39 @@ def host_faults(host: HostSpec, facts: HostFacts) -> Iterator[str]:
 
 
 def data_path_of(host: HostFacts, managers: Mapping[str, HostFacts]) -> str:
-    """The address for a joining host's overlay traffic, or "" if the managers have no separate network for it.
+    """The address for a joining host's overlay traffic, or "" if it needs no separate one.
 
-    `managers` go by their listed addresses. Raises RejectedError if the host has no address in that network.
+    `managers` go by their listed addresses. Raises RejectedError if the host has several addresses in their network
+    for that traffic, or neither an address there nor a route to it.
     """
     separate = {listed: facts for listed, facts in managers.items() if facts.data_path not in ("", listed)}
-    for listed, manager in separate.items():
-        subnets = (route for route in manager.routes if ip_address(manager.data_path) in route)
-        for subnet in sorted(subnets, key=lambda route: route.num_addresses):
-            inside = [address for address in host.addresses if ip_address(address) in subnet]
-            if len(inside) == 1 and ip_address(listed) not in subnet:
-                return inside[0]
-    if separate:
-        paths = ", ".join(manager.data_path for manager in separate.values())
+    subnets = (subnet for listed, manager in separate.items() for subnet in _data_subnets(listed, manager))
+    matches = [[address for address in host.addresses if ip_address(address) in subnet] for subnet in subnets]
+    for inside in matches:
+        if len(inside) == 1:
+            return inside[0]
+    paths = [ip_address(manager.data_path) for manager in separate.values()]
+    is_routed = all(path.is_global or any(path in route for route in host.routes) for path in paths)
+    if any(matches) or not is_routed:
         raise RejectedError(
-            f"the managers send overlay traffic from {paths}, and skep cannot tell the address of {host.hostname} in "
-            "that network. Connect the host to it, or join it yourself with `docker swarm join --data-path-addr`"
+            f"the managers send overlay traffic from {', '.join(map(str, paths))}, and skep cannot tell the address of "
+            f"{host.hostname} in that network. Connect the host to it, or join it yourself with "
+            "`docker swarm join --data-path-addr`"
         )
     return ""
+
+
+def _data_subnets(listed: str, manager: HostFacts) -> list[IPv4Network | IPv6Network]:
+    """The subnets that have a manager's data path but not its listed address, smallest first.
+
+    Some VPNs route each peer alone, and the facts have no routes of IPv6. Then the usual subnet stands in.
+    """
+    path = ip_address(manager.data_path)
+    routes = [route for route in manager.routes if path in route and route.num_addresses > 1]
+    if subnets := [route for route in routes if ip_address(listed) not in route]:
+        return sorted(subnets, key=lambda subnet: subnet.num_addresses)
+    usual = _MESH_VPNS if path in _MESH_VPNS else ip_network((path, _USUAL_PREFIX[path.version]), strict=False)
+    return [] if ip_address(listed) in usual else [usual]
 
 
 def in_another_swarm(address: str, cluster: str) -> str:
