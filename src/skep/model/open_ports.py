@@ -20,13 +20,29 @@ class OpenPort(NamedTuple):
 
 def open_ports(body: JsonObject) -> Iterator[OpenPort]:
     """The ports that a service spec publishes."""
-    return (_open_port(body, port) for port in list_at(body, "EndpointSpec", "Ports"))
+    closed = shadowed_ports(body)
+    ports = (_open_port(body, port) for port in list_at(body, "EndpointSpec", "Ports"))
+    return (port for port in ports if port not in closed)
+
+
+def shadowed_ports(body: JsonObject) -> set[OpenPort]:
+    """The ports that stay closed, because Docker publishes only the last `mode: host` port of each target."""
+    by_target: dict[tuple[int, str], list[OpenPort]] = {}
+    for entry in filter(_is_on_host, list_at(body, "EndpointSpec", "Ports")):
+        port = _open_port(body, entry)
+        by_target.setdefault((number_at(entry, "TargetPort"), port.protocol), []).append(port)
+    published = {*mesh_ports(body), *(ports[-1] for ports in by_target.values())}
+    return {port for ports in by_target.values() for port in ports} - published
 
 
 def mesh_ports(body: JsonObject) -> Iterator[OpenPort]:
     """The ports that a service spec publishes through the routing mesh, which hides the visitors' addresses."""
     ports = list_at(body, "EndpointSpec", "Ports")
-    return (_open_port(body, port) for port in ports if str(value_at(port, "PublishMode")).lower() != "host")
+    return (_open_port(body, port) for port in ports if not _is_on_host(port))
+
+
+def _is_on_host(port: Json) -> bool:
+    return str(value_at(port, "PublishMode")).lower() == "host"
 
 
 def _open_port(body: JsonObject, port: Json) -> OpenPort:

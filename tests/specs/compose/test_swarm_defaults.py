@@ -137,6 +137,13 @@ def test_only_ports_of_the_routing_mesh_are_said_to_hide_visitors() -> None:
     assert len(port_remarks(read({"ports": [direct]}).spec)) == 1
 
 
+def test_two_host_ports_on_one_target_get_a_warning() -> None:
+    ports = [{"target": 25, "published": number, "mode": "host"} for number in (25, 587)]
+    note, warning = map(str, port_remarks(read({"ports": [*ports, ports[0] | {"protocol": "udp"}]}).spec))
+    assert note.endswith(": 587, 25/udp of shop_web")
+    assert warning.startswith("warning: these ports stay closed: 25 of shop_web.")
+
+
 def test_a_projects_own_proxy_gets_one_error_whose_edit_works() -> None:
     caddy = {"ports": ["80:80", "443:443"]}
 

@@ -5,7 +5,15 @@ from collections.abc import Iterable
 from skep.model.database_images import is_data_store
 from skep.model.domains import PROXY_NETWORK
 from skep.model.json import list_at, number_at
-from skep.model.open_ports import PROXY_PORTS, OpenPort, forward_advice, mesh_ports, open_ports, ports_text
+from skep.model.open_ports import (
+    PROXY_PORTS,
+    OpenPort,
+    forward_advice,
+    mesh_ports,
+    open_ports,
+    ports_text,
+    shadowed_ports,
+)
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.model.stack import StackOrigin, StackService
@@ -18,13 +26,15 @@ CLOSING_ADVICE = "the entry from `ports`, since other services need no published
 
 
 def port_remarks(stack: StackSpec) -> list[Remark]:
-    """Notes with all published ports of a stack and those that hide visitors, and a warning for each open database."""
+    """Notes on a stack's published ports, and warnings for open databases and for ports that stay closed."""
     services = stack.contents.services
     remarks = []
     if ports := [port for service in services for port in open_ports(service.body)]:
         remarks.append(Remark(f"ports {OPEN}: {ports_text(ports)}"))
     if ports := [port for service in services if not _is_database(service) for port in mesh_ports(service.body)]:
         remarks.append(Remark(_mesh_text(ports)))
+    if ports := [port for service in services for port in shadowed_ports(service.body)]:
+        remarks.append(Remark.warning(_shadowed_text(ports)))
     databases = (service for service in services if _is_database(service) and any(open_ports(service.body)))
     return [*remarks, *(_database_warning(stack.name, service) for service in databases)]
 
@@ -33,6 +43,13 @@ def _mesh_text(ports: Iterable[OpenPort]) -> str:
     return (
         f"every visitor seems to have a private address, and IPv6 may hang, at {ports_text(ports)}. "
         "For an allow-list or a mail server, give the port `mode: host`"
+    )
+
+
+def _shadowed_text(ports: Iterable[OpenPort]) -> str:
+    return (
+        f"these ports stay closed: {ports_text(ports)}. Docker publishes only one `mode: host` port for each "
+        "`target`. Give each its own `target`, or use `mode: ingress`"
     )
 
 
