@@ -70,3 +70,17 @@ def test_a_rebuild_waits_for_no_certificate(tmp_path: Path, proxy: str, restored
         output = capsys.readouterr()
         assert ("ready blog" in admin.steps, CERTIFICATES in output.out + output.err) == (True, restored)
         assert "`skep stack restart proxy`" in "\n".join(admin.rebuilder().resume_advice())
+
+
+@pytest.mark.parametrize(
+    ("service", "is_advised"),
+    [
+        ({"image": "web:1"}, False),
+        ({"image": "traefik:v3.7"}, True),
+        ({"image": "traefik:v3.7", "command": ["--providers.file.filename=/tls.yaml"]}, False),
+    ],
+)
+def test_a_restart_is_advised_only_if_it_may_order(tmp_path: Path, service: dict, is_advised: bool) -> None:
+    with new_site(tmp_path) as admin:
+        admin.write("edge", web=service | {"ports": ["443:443"]})
+        assert ("restart edge" in "\n".join(admin.rebuilder().resume_advice())) == is_advised

@@ -24,7 +24,8 @@ from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
 from skep.planner.sets.gaps import ClusterContents, gaps
-from skep.planner.urls.proxies import HTTPS_PORT
+from skep.planner.urls.certificates import orders_at_start
+from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 
@@ -122,7 +123,7 @@ class Rebuilder:
         proxies = {
             workload.stack.stack
             for workload in self._workloads
-            if workload.stack and any(port.published == HTTPS_PORT for port in workload.ports)
+            if workload.stack and is_proxy_spec(workload.stack.body) and orders_at_start(workload.stack.body)
         }
         restarts = (
             f"Once DNS leads here, `skep stack restart {stack}` has the proxies order the certificates that they lack."

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from skep.model.errors import shortened
-from skep.model.json import JsonObject, list_at
+from skep.model.json import JsonObject, list_at, value_at
 
 LOGGED_MAX = 500
 """Characters of a proxy's error in an advice. For a DNS challenge, about 200 come before the cause."""
@@ -34,6 +34,13 @@ def certificate_sources(spec: JsonObject) -> frozenset[CertificateSource]:
     parts = (list_at(spec, "TaskTemplate", "ContainerSpec", key) for key in ("Command", "Args", "Env"))
     settings = " ".join(str(word) for part in parts for word in part)
     return frozenset(source for source, pattern in _SETTINGS.items() if pattern.search(settings))
+
+
+def orders_at_start(spec: JsonObject) -> bool:
+    """Whether a service is a Traefik that may order certificates. Its settings may be in a file that skep ignores."""
+    if sources := certificate_sources(spec):
+        return sources != {CertificateSource.FILE}
+    return "traefik" in str(value_at(spec, "TaskTemplate", "ContainerSpec", "Image"))
 
 
 @dataclass(frozen=True, slots=True)
