@@ -174,6 +174,11 @@ def test_a_key_file_in_the_folder_is_refused(key_file: Path, monkeypatch: pytest
     assert "would be committed" in refusal("--yes")
 
 
+def test_unreadable_settings_are_refused() -> None:
+    Path("skep.toml").write_text("<<<<<<< HEAD")
+    assert "is not TOML" in refusal("--yes")
+
+
 def test_all_unusable_files_are_refused_at_once(tmp_path: Path) -> None:
     Path("certs/ann/key.age").write_text("damaged")
     Path("secrets/db.age").symlink_to(Path("secrets/db.age").rename(tmp_path / "shared.age"))

@@ -13,6 +13,7 @@ from skep.installation.folder import Folder, display_path
 from skep.installation.key_rotation import RotationPlan, plan_rotation, rotate
 from skep.installation.secrets import KEY_VARIABLE, Secrets, secret_names
 from skep.installation.server_settings import has_source
+from skep.model.errors import InvalidError
 from skep.model.folder import STORE_KEY
 from skep.settings.load import read_document
 from skep.settings.repositories import read_repositories
@@ -35,6 +36,7 @@ def rotate_key(dry_run: bool, confirmed: bool) -> None:
     secrets = Secrets.unlock(Folder.open())
     folder = secrets.folder
     plan = plan_rotation(secrets, os.environ)
+    changes = _numbered(_values_to_change(folder))
     say(*_plan_lines(folder, plan))
     if dry_run:
         return
@@ -49,7 +51,7 @@ def rotate_key(dry_run: bool, confirmed: bool) -> None:
         raise
     say(f"Encrypted the files, and read them back. The public key is now {folder.marker.recipient}.")
     say("", "Next:", *_numbered(_next_steps(folder, plan.key_file)))
-    if changes := _numbered(_values_to_change(folder)):
+    if changes:
         heading = "The old key still opens git's history and older copies. Change these values, in this order:"
         say("", heading, *changes, "Store each secret with `skep secret set NAME --replace`.")
 
@@ -86,8 +88,13 @@ def _next_steps(folder: Folder, key_file: Path) -> Iterator[str]:
 
 
 def _values_to_change(folder: Folder) -> Iterator[str]:
-    """The values that the old key reveals. The storage is first, because its credentials can delete all backups."""
-    document, _ = read_document(folder.settings_path, named=True)
+    """The values that the old key reveals. The storage is first, because its credentials can delete all backups.
+
+    Raises InvalidError if skep.toml cannot be read, since the list would lack the storage.
+    """
+    document, faults = read_document(folder.settings_path, named=False)
+    if faults:
+        raise InvalidError(faults)
     repositories = read_repositories(document.get("repositories", {}), folder.settings_path, []).values()
     uses = [use for repository in repositories for use in repository.secrets.items()]
     passwords = {name for variable, name in uses if variable.startswith("RESTIC_PASSWORD")}
