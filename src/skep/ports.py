@@ -34,6 +34,7 @@ from skep.model.engine import (
     Service,
     SwarmLabels,
     Task,
+    UseCounters,
     Volume,
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
@@ -344,6 +345,9 @@ class MeasuresContainers(Protocol):
 
     async def container_use(self, container: str) -> Compute:
         """Measure for a second or two. A stopped container uses nothing. NotFoundError if it does not exist."""
+
+    async def container_counters(self, container: str) -> UseCounters:
+        """Read the counters without waiting. Those of a stopped container are 0. NotFoundError if it does not exist."""
 
 
 class Process(Protocol):

@@ -12,6 +12,7 @@ from skep.controller.features.dependencies import Server
 from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
+from skep.model.charts import ChartsView
 from skep.model.cleaning import CleaningView, NodeCleaningView
 from skep.model.doctor import Checkup
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
@@ -209,6 +210,7 @@ class FrontDouble:
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
+        self.charts = SimpleNamespace(view=self.view_charts)
         self.urls = SimpleNamespace(probe=self.probe_urls)
         self.sets = StackTransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
@@ -231,6 +233,9 @@ class FrontDouble:
 
     def second_names(self) -> dict[str, str]:
         return {name: view.name for view in self.known_clusters for name in view.second_names}
+
+    async def view_charts(self, kind: str, name: str) -> ChartsView:
+        return ChartsView()
 
     async def probe_urls(self, names: Sequence[str]) -> tuple[UrlView, ...]:
         self._ask()

@@ -19,7 +19,15 @@ from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import SwarmDriver
 from skep.system.clock import SystemClock
 from tests.cli.shell import PROGRAM
-from tests.contract import engine_containers, engine_local, engine_objects, engine_runs, engine_swarm, test_store
+from tests.contract import (
+    engine_containers,
+    engine_local,
+    engine_objects,
+    engine_runs,
+    engine_stats,
+    engine_swarm,
+    test_store,
+)
 from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
 from tests.engines.debian import engine_programs
 from tests.engines.host import HostEngine
@@ -103,6 +111,18 @@ def test_real(check: Check, on_real_bed: Callable[[Check], None]) -> None:
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
 def test_newest(check: Check, on_newest_bed: Callable[[Check], None]) -> None:
     on_newest_bed(check)
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+async def test_counters_of_a_real_container(host_engine: HostEngine) -> None:
+    engines = DockerEngines()
+    try:
+        engine = engines.engine(host_engine.endpoint)
+        await build_example_image(engine)
+        await engine_stats.counters_come_in_one_shot_and_begin_at_each_start(engine, host_engine)
+    finally:
+        await engines.close()
 
 
 STORE_TESTS = [

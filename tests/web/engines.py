@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.operations.node_engines import Replica
-from skep.model.engine import Compute, Container, Node, Task
+from skep.model.engine import Compute, Container, Node, Task, UseCounters
 from skep.model.exec import ExecRequest
 from skep.model.logs import SECOND_NS, LogLine, LogOptions
 from tests.fakes.engine_calls import Filters
@@ -26,6 +26,8 @@ class ConsoleEngines:
         self.processes: list[EchoProcess] = []
         self.uses: dict[str, Compute] = {}
         """By container, if it differs from CONTAINER_USE."""
+        self.counted: dict[str, tuple[float, int]] = {}
+        """The time and the CPU counter of each container's last reading."""
         self.make_process: Callable[[ExecRequest], EchoProcess] = EchoProcess
 
     def engine(self, endpoint: str) -> "ConsoleEngine":
@@ -63,6 +65,14 @@ class ConsoleEngine(AloneEngine):
 
     async def container_use(self, container: str) -> Compute:
         return self._engines.uses.get(container, CONTAINER_USE)
+
+    async def container_counters(self, container: str) -> UseCounters:
+        use = await self.container_use(container)
+        now_s = self._engines.world.kernel.clock.monotonic_s()
+        read_s, cpu_ns = self._engines.counted.get(container, (now_s - 1, 0))
+        cpu_ns += round(use.nano_cpus * (now_s - read_s))
+        self._engines.counted[container] = now_s, cpu_ns
+        return UseCounters(cpu_ns, use.memory_bytes)
 
     def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
         if id in self._engines.world.restic.logs:

@@ -71,6 +71,7 @@ VIEWER_ROUTES = (
     "GET /v1/status",
     "GET /v1/overview",
     "GET /v1/overview/stream",
+    "GET /v1/charts",
     "GET /v1/clusters",
     "GET /v1/clusters/{name}/export",
     "GET /v1/clusters/{name}/builds",

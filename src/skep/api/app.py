@@ -19,6 +19,7 @@ from skep.api.listing import Listing
 from skep.api.revocations import Revocations
 from skep.api.routes.backups import backups_router
 from skep.api.routes.builds import builds_router
+from skep.api.routes.charts import charts_router
 from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
@@ -127,6 +128,7 @@ def _routers(
     yield "/v1/clusters", maintenance_router(plane.maintenance)
     yield "/v1/urls", urls_router(plane.urls)
     yield "/v1/nodes", nodes_router(plane.nodes)
+    yield "/v1/charts", charts_router(plane.charts)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)
     yield "/v1/volumes", backups_router(plane.transfers)

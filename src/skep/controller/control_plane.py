@@ -69,6 +69,7 @@ class ControlPlane:
         self.maintenance = features.maintenance.rounds
         self.alerts = features.alerts.alerts
         self.urls = features.urls.urls
+        self.charts = features.charts.sampler
         self.site_pause = features.pause
         self.deliveries = features.deliveries
         self.installation = features.installation

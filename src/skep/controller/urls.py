@@ -6,7 +6,7 @@ A probe asks for each domain of a service through DNS, and through each proxy by
 
 import asyncio
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
@@ -106,6 +106,8 @@ class Urls:
         self._records = Documents(store, URLS_PATH, UrlRecord, is_disposable=True)
         self._tasks = KeyedTasks(supervisor, URLS, self._step)
         self._services: dict[str, _Service] = {}
+        self.on_results: Callable[[str, Sequence[Result]], None] = lambda service, results: None
+        """Is called with a service's name and the results of each of its probes."""
         catalog.listeners.append(self._follow)
 
     # --- Requests
@@ -241,6 +243,7 @@ class Urls:
         wall_s = self._clock.wall_s()
         requests = asyncio.gather(*(self._ask(service, target, view.cluster) for target in targets))
         results, unreachable = await asyncio.gather(requests, self._unreachable(spec, view.cluster))
+        self.on_results(spec.name, results)
         needed = await self._needed(spec)
         probe = Probe(
             results=tuple(results),
@@ -266,7 +269,7 @@ class Urls:
         name = service.spec.name
         has_failed = service.watch.state is UrlState.FAILING
         if not (target.is_routed or (target.fits_proxies and has_failed)):
-            return Result(target, await self._probes.probe(target.check))
+            return Result(target, await self._timed(target.check))
         now_s = self._clock.monotonic_s()
         service.dead_ends = {one: end for one, end in service.dead_ends.items() if now_s - end[0] < INTERVAL_S}
         if end := service.dead_ends.get(target):
@@ -282,10 +285,15 @@ class Urls:
 
     async def _request(self, target: Target, check: UrlCheck) -> UrlReply:
         """Send one request. A target that needs no certificate is asked again if it has no trusted one."""
-        reply = await self._probes.probe(check)
+        reply = await self._timed(check)
         if reply.fault is not UrlFault.CERTIFICATE or target.needs_certificate:
             return reply
-        return replace(await self._probes.probe(replace(check, verifies=False)), is_untrusted=True)
+        return replace(await self._timed(replace(check, verifies=False)), is_untrusted=True)
+
+    async def _timed(self, check: UrlCheck) -> UrlReply:
+        began_s = self._clock.monotonic_s()
+        reply = await self._probes.probe(check)
+        return replace(reply, elapsed_s=self._clock.monotonic_s() - began_s)
 
     async def _ask_proxies(self, service: str, target: Target, cluster: str) -> tuple[ProxyReply, ...] | None:
         async def ask(proxy: Proxy) -> ProxyReply:

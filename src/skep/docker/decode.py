@@ -26,6 +26,7 @@ from skep.model.engine import (
     Service,
     SwarmLabels,
     Task,
+    UseCounters,
     Volume,
     VolumeUse,
     platform,
@@ -519,7 +520,7 @@ class _MemoryStats(Struct):
 
 
 class StatsAnswer(Struct):
-    """GET /containers/ID/stats: two samples, taken about a second apart."""
+    """GET /containers/ID/stats: two samples, taken about a second apart. With `one-shot`, the earlier is empty."""
 
     read: str = ""
     preread: str = ""
@@ -528,14 +529,19 @@ class StatsAnswer(Struct):
     memory_stats: _MemoryStats = field(default_factory=_MemoryStats)
 
 
-def read_use(answer: StatsAnswer) -> Compute:
-    """A container's use. Like `docker stats`, this excludes the inactive file cache of cgroup v1 and v2."""
-    elapsed_s = unix_s(answer.read) - unix_s(answer.preread)
-    busy_ns = max(0, answer.cpu_stats.cpu_usage.total_usage - answer.precpu_stats.cpu_usage.total_usage)
+def read_counters(answer: StatsAnswer) -> UseCounters:
+    """A container's counters. Like `docker stats`, this excludes the inactive file cache of cgroup v1 and v2."""
     details = answer.memory_stats.stats or {}
     cache = details.get("total_inactive_file", details.get("inactive_file", 0))
+    return UseCounters(answer.cpu_stats.cpu_usage.total_usage, max(0, answer.memory_stats.usage - cache))
+
+
+def read_use(answer: StatsAnswer) -> Compute:
+    """A container's use between the two samples."""
+    elapsed_s = unix_s(answer.read) - unix_s(answer.preread)
+    busy_ns = max(0, answer.cpu_stats.cpu_usage.total_usage - answer.precpu_stats.cpu_usage.total_usage)
     nano_cpus = round(busy_ns / elapsed_s) if elapsed_s > 0 else 0
-    return Compute(nano_cpus, max(0, answer.memory_stats.usage - cache))
+    return Compute(nano_cpus, read_counters(answer).memory_bytes)
 
 
 class _CheckAnswer(Struct, rename="pascal"):

@@ -58,6 +58,7 @@ from skep.model.engine import (
     Service,
     SwarmLabels,
     Task,
+    UseCounters,
     Volume,
 )
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
@@ -561,6 +562,12 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         what = f"read the statistics of {container}"
         path = f"containers/{quote(container)}/stats"
         return decode.read_use(await self._http.read(what, path, decode.StatsAnswer, [("stream", "0")], lane=Lane.WAIT))
+
+    async def container_counters(self, container: str) -> UseCounters:
+        what = f"read the statistics of {container}"
+        path = f"containers/{quote(container)}/stats"
+        query = [("stream", "0"), ("one-shot", "1")]
+        return decode.read_counters(await self._http.read(what, path, decode.StatsAnswer, query, lane=Lane.WAIT))
 
     async def rename_container(self, container: str, name: str) -> None:
         path = f"containers/{quote(container)}/rename"

@@ -23,6 +23,14 @@ NO_COMPUTE = Compute()
 
 
 @dataclass(frozen=True, slots=True)
+class UseCounters:
+    """A container's CPU time since its last start, and its current memory. 0 means that Docker cannot measure it."""
+
+    cpu_ns: int
+    memory_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
 class EngineInfo:
     """An engine's description of itself, from GET /info. That works on every node without a quorum (semantics.md 5.2).
 

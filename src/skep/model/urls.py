@@ -70,6 +70,7 @@ class UrlReply:
     `is_marked`: the response has the check's mark, so it has passed the service's own router.
     `is_endless`: the response begins a loop of redirects.
     `is_untrusted`: its certificate is not trusted, which a name in a LAN is allowed.
+    `elapsed_s`: the time that the request took, with DNS and TLS.
     """
 
     detail: str
@@ -79,6 +80,7 @@ class UrlReply:
     is_marked: bool = False
     is_endless: bool = False
     is_untrusted: bool = False
+    elapsed_s: float = field(default=0.0, compare=False)
 
 
 class UrlState(StrEnum):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from skep.controller.features.alerts import AlertFeature
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.builds import BuildFeature
+from skep.controller.features.charts import ChartFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.features.doctor import DoctorFeature
@@ -49,6 +50,7 @@ class Features:
     installation: InstallationFeature | None
     source: SourceFeature | None
     builds: BuildFeature
+    charts: ChartFeature
 
     def in_start_order(self) -> list[Feature]:
         """The features that have background work. The seeds of the simulation depend on this order."""
@@ -65,6 +67,7 @@ class Features:
             self.installation,
             self.source,
             self.builds,
+            self.charts,
         )
         return [feature for feature in features if feature]
 
@@ -108,6 +111,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         installation,
         source,
         builds,
+        ChartFeature(core),
     )
     _connect(features)
     return features
@@ -175,6 +179,8 @@ def _connect_status(features: Features) -> None:
     core.observations.expects_crashes = core.maintenance_holds.expects_crashes
     # A background task that fails only because of a known outage is no problem of its own.
     core.supervisor.has_outage = features.alerts.has_outage
+    if features.charts.is_on:
+        features.urls.urls.on_results = features.charts.sampler.note_results
     if features.source:
         status.commit_of = features.source.source.commit_of
         status.monitor.advise = features.source.advise

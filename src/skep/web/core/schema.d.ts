@@ -96,6 +96,19 @@ export interface ChangeView {
   nextRunsSeconds: Array<number>;
 }
 
+export interface Chart {
+  quantity: Quantity;
+  domain: string;
+  values: Array<number | null>;
+  partial: Array<number>;
+}
+
+export interface ChartsView {
+  sinceSeconds: number | null;
+  stepSeconds: number;
+  charts: Array<Chart>;
+}
+
 export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "traffic" | "proxies" | "domains" | "ipv6" | "ports" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "memory" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
 
 export interface CheckBody {
@@ -739,6 +752,8 @@ export interface ProxyView {
   status: number;
   fault: UrlFault | null;
 }
+
+export type Quantity = "cpus" | "memory" | "response";
 
 export interface RebuildBody {
   files: Array<FileBody>;

@@ -4,6 +4,7 @@ import { h } from "../core/dom.js";
 import { describeReplicas, link, nodeBadge, nodeStatus } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { isHealthy, store } from "../core/store.js";
+import { Charts } from "./details/charts.js";
 import { statusResource } from "./details/description.js";
 import { properties, section } from "./details/lists.js";
 import { replicaTable } from "./details/replicas.js";
@@ -21,6 +22,7 @@ import { statusPanel } from "./details/status.js";
 export function render(id, signal) {
   const screen = new DetailScreen("machine", id, signal);
   const table = replicaTable(screen);
+  const charts = new Charts("node", id, screen.redraw, signal);
   let lastSeen = store.nodes.get(id);
   /** @type {Resource<DescriptionView> | undefined} */
   let group;
@@ -48,7 +50,10 @@ export function render(id, signal) {
         badge: nodeBadge(node),
         facts: [role(node), node.address, node.cluster && `cluster ${node.cluster}`],
         status: machinePanel(node, member, events),
-        main: table.draw(replicas, replicas.length > 0 && !store.isStale(node) && describeReplicas(replicas)),
+        main: [
+          table.draw(replicas, replicas.length > 0 && !store.isStale(node) && describeReplicas(replicas)),
+          charts.draw(),
+        ],
         side: [resourceSection([node]), details(node, member)],
       };
     },

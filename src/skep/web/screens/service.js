@@ -1,10 +1,11 @@
-// The screen of a service: its status, replicas, runs, ports and releases.
+// The screen of a service: its status, replicas, runs, charts, ports and releases.
 
 import { h } from "../core/dom.js";
 import { counted } from "../core/format.js";
 import { builds, describeReplicas, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
+import { Charts } from "./details/charts.js";
 import { Description } from "./details/description.js";
 import { Pager, portList } from "./details/lists.js";
 import { replicaTable } from "./details/replicas.js";
@@ -26,6 +27,7 @@ export function render(name, signal) {
   const description = new Description("workload", name, screen.redraw, signal);
   const table = replicaTable(screen);
   const runs = new RunList(name, screen.redraw, signal);
+  const charts = new Charts("service", name, screen.redraw, signal);
   const pagers = {
     volumes: new Pager(screen.redraw),
     ports: new Pager(screen.redraw),
@@ -56,7 +58,7 @@ export function render(name, signal) {
           cluster && `cluster ${cluster}`,
         ],
         status: objectPanel(description, { ...summary, cluster, events }, [service]),
-        main: [!hidesConsole && table.draw(replicas, states), runs.draw(Boolean(schedule))],
+        main: [!hidesConsole && table.draw(replicas, states), runs.draw(Boolean(schedule)), charts.draw()],
         hidesConsole,
         side: [
           schedule && scheduleSection(schedule),

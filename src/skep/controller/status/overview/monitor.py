@@ -21,7 +21,7 @@ from skep.controller.status.overview.problem_events import ProblemEvents, with_r
 from skep.controller.status.overview.readers import ClusterReader, Measurements, RunningTasks, Sources, node_id
 from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas_of
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
-from skep.controller.status.overview.uses import use_of
+from skep.controller.status.overview.uses import Place, use_of
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
@@ -202,6 +202,15 @@ class Monitor:
     def nodes(self) -> Iterable[NodeSummary]:
         """The nodes of the last update."""
         return self._nodes.values()
+
+    @property
+    def readers(self) -> Iterable[ClusterReader]:
+        """The reader of each cluster."""
+        return self._readers.values()
+
+    def places(self) -> dict[str, Sequence[Place]]:
+        """The places of the replicas that may be running, by service."""
+        return {key.name: summary.places for key, summary in self._objects.items() if summary.places}
 
     def has_outage(self) -> bool:
         """Whether a cluster or a node is known to be out of reach."""

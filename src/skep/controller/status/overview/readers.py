@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import TypeVar
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
@@ -51,6 +52,8 @@ CONTAINERS_MEASURED = 24
 
 READINGS = "the reading of clusters"
 """The name of this work in the supervisor's problems."""
+
+T = TypeVar("T")
 
 
 def node_id(cluster: str, name: str) -> str:
@@ -268,45 +271,53 @@ class ClusterReader:
                 if container.id not in known and self._watched.is_set():
                     known[container.id] = await _reservation(engine, container.id)
             self._reservations[source] = {c.id: known[c.id] for c in running if c.id in known}
-            found = self._by_node(source, running, [known.get(c.id, NO_COMPUTE) for c in running])
+            found = self.by_node(source, running, [known.get(c.id, NO_COMPUTE) for c in running])
             self.reserved = self.reserved | {node: total(amounts.values()) for node, amounts in found.items()}
 
-    def _by_node(self, name: str, containers: Sequence[Container], amounts: Sequence[Compute]) -> Measurements:
+    def by_node(self, name: str, containers: Sequence[Container], amounts: Sequence[T]) -> dict[str, dict[str, T]]:
         """Group the containers' amounts by node. The manager of a classic Swarm reports those of all its nodes."""
         behind = [node for e in self.snapshot.engines for node, is_up in e.nodes if is_up] if self.snapshot else []
-        found: dict[str, dict[str, Compute]] = {node: {} for node in behind or [name]}
+        found: dict[str, dict[str, T]] = {node: {} for node in behind or [name]}
         for container, amount in zip(containers, amounts, strict=True):
             found.setdefault(container.node or name, {})[container.id] = amount
         return found
 
     # --- Use
 
+    def measurable(self) -> dict[str, Node | None]:
+        """A Swarm's nodes by ID, or else the names of the plain Engines that respond, each with None."""
+        if self.kind is ClusterKind.SWARM:
+            return {node.id: node for node in self.nodes}
+        return dict.fromkeys(self._engine_sources())
+
+    async def engine(self, name: str, node: Node | None) -> Engine:
+        """The engine for an item of `measurable`."""
+        return await self._sources.engine_of(self.name, node) if node else self._sources.static.engine(self.name, name)
+
     async def _follow_use(self) -> None:
         while await self._await_watcher("use"):
             await self._clock.sleep(max(SLOW_POLL_S, await self._timed("use", self._read_use)))
 
     async def _read_use(self) -> None:
-        nodes = {node.id: node for node in self.nodes} if self.kind is ClusterKind.SWARM else {}
-        names = iter([*nodes, *self._engine_sources()])
+        nodes = iter(self.measurable().items())
         limit = asyncio.Semaphore(CONTAINERS_MEASURED)
 
         async def measure_nodes() -> None:
-            for name in names:  # all workers draw from this one iterator
+            for name, node in nodes:  # all workers draw from this one iterator
                 if self._watched.is_set():
-                    await self._measure(name, nodes.get(name), limit)
+                    await self._measure(name, node, limit)
                     await asyncio.sleep(0)
 
         await asyncio.gather(*(measure_nodes() for _ in range(NODES_MEASURED)))
 
     async def _measure(self, name: str, node: Node | None, limit: asyncio.Semaphore) -> None:
-        sources = self._sources
         found = {}
         with suppress(SkepError):
-            engine = await sources.engine_of(self.name, node) if node else sources.static.engine(self.name, name)
+            engine = await self.engine(name, node)
             running = await _running(engine)
             if can(engine, MeasuresContainers):
                 uses = await asyncio.gather(*map(partial(self._use, engine, limit), running))
-                found = dict(self._by_node(name, running, uses))
+                found = dict(self.by_node(name, running, uses))
         if self._watched.is_set() and (found or name in self.used):
             self.used = {other: use for other, use in self.used.items() if other != name} | found
 

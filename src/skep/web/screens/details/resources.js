@@ -1,4 +1,4 @@
-// The resources of machines and services. skep keeps no history of them, and cannot measure the use of every machine.
+// The current resources of machines and services. skep cannot measure the use of every machine.
 
 import { h } from "../../core/dom.js";
 import { counted } from "../../core/format.js";

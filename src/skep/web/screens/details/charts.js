@@ -1,0 +1,182 @@
+// The section with the last day of a service or a machine: CPU, memory and the response times of domains.
+
+import { h, loadStyles, svg } from "../../core/dom.js";
+import { amount, bytes, counted } from "../../core/format.js";
+import { clock, duration, timestamp } from "../../core/time.js";
+import { Resource } from "./description.js";
+import { section } from "./lists.js";
+
+/** @import { Chart, ChartsView, Quantity } from "../../core/schema.js" */
+/** @typedef {(index: number) => number} TimeOf */
+
+await loadStyles("charts");
+
+const RELOAD_MS = 60_000;
+const DAY_SECONDS = 24 * 3600;
+const HEIGHT = 100;
+
+/**
+ * The scale reaches at least `least`, so that the noise of an idle service does not look like load.
+ * @type {Record<Quantity, {label: string, least: number, format: (value: number) => string}>}
+ */
+const QUANTITIES = {
+  cpus: { label: "CPU", least: 0.1, format: (cores) => counted(Number(amount(cores)), "core") },
+  memory: { label: "Memory", least: 2 ** 24, format: bytes },
+  response: {
+    label: "Response time",
+    least: 0.1,
+    format: (seconds) => (seconds < 1 ? `${Math.round(seconds * 1000)} ms` : duration(seconds)),
+  },
+};
+
+const SCOPES = { service: "CPU and memory of the busiest replica.", node: "The sum over all containers." };
+
+/** The charts share one cursor, so a slow response can be compared with the load at that time. */
+export class Charts {
+  /** @type {number | undefined} The index of the sample that the user has chosen. */
+  #cursor;
+
+  /**
+   * @param {"service" | "node"} kind
+   * @param {string} id
+   * @param {() => void} redraw
+   * @param {AbortSignal} signal
+   */
+  constructor(kind, id, redraw, signal) {
+    this.kind = kind;
+    this.redraw = redraw;
+    /** @type {Resource<ChartsView>} */
+    this.samples = new Resource(`/v1/charts?${new URLSearchParams({ kind, id })}`, redraw, signal);
+    this.samples.refresh();
+    const timer = setInterval(() => this.samples.refresh(), RELOAD_MS);
+    signal.addEventListener("abort", () => clearInterval(timer));
+  }
+
+  draw() {
+    const { value: view, error } = this.samples;
+    if (!view && !error) return null;
+    const since = view?.sinceSeconds;
+    return section(
+      "Last 24 hours",
+      since && h("span", { class: "dim" }, `since ${timestamp(since).slice(0, -3)}`),
+      error && h("p", { key: "error", class: "fault" }, `Cannot load the charts: ${error}`),
+      since &&
+        h(
+          "div",
+          { key: "charts", class: "charts" },
+          view.charts.map((chart) => this.#figure(chart, (index) => since + index * view.stepSeconds)),
+        ),
+      view && h("p", { key: "note", class: "dim" }, note(view, SCOPES[this.kind])),
+    );
+  }
+
+  /** @param {Chart} chart @param {TimeOf} timeOf */
+  #figure(chart, timeOf) {
+    const title = [QUANTITIES[chart.quantity].label, chart.domain].filter(Boolean).join(" of ");
+    const last = chart.values.length - 1;
+    const peak = Math.max(...chart.values.map((value) => value ?? 0));
+    const index = Math.min(last, this.#cursor ?? chart.values.lastIndexOf(peak));
+    const text = `${this.#cursor === undefined ? "peak " : ""}${valueText(chart, index)} at ${minute(timeOf(index))}`;
+    const slider = h("div", {
+      class: "chart-plot",
+      role: "slider",
+      tabindex: 0,
+      "aria-label": title,
+      "aria-valuemin": 0,
+      "aria-valuemax": last,
+      "aria-valuenow": index,
+      "aria-valuetext": text,
+      onpointerdown: (event) => this.#move(indexAt(event, last)),
+      onpointermove: (event) => this.#move(indexAt(event, last)),
+      onpointerleave: (event) => event.pointerType === "mouse" && this.#move(undefined),
+      onblur: () => this.#move(undefined),
+      onkeydown: (event) => this.#moveByKey(event, index, last),
+    });
+    slider.append(plot(chart, peak, this.#cursor));
+    const caption = h("figcaption", null, h("span", null, title), h("span", { class: "chart-value dim" }, text));
+    return h("figure", { key: title, class: "chart" }, caption, slider, axis(last, timeOf));
+  }
+
+  /** @param {KeyboardEvent} event @param {number} index @param {number} last */
+  #moveByKey(event, index, last) {
+    const target = { ArrowLeft: index - 1, ArrowRight: index + 1, Home: 0, End: last }[event.key];
+    if (target === undefined || event.altKey || event.metaKey) return;
+    event.preventDefault();
+    this.#move(within(target, last));
+  }
+
+  /** @param {number | undefined} index */
+  #move(index) {
+    if (index === this.#cursor) return;
+    this.#cursor = index;
+    requestAnimationFrame(this.redraw); // A redraw that removes the focused chart must not start another one.
+  }
+}
+
+/** @param {number} index @param {number} last */
+function within(index, last) {
+  return Math.max(0, Math.min(last, index));
+}
+
+/** @param {PointerEvent} event @param {number} last */
+function indexAt({ currentTarget, clientX }, last) {
+  const { left, width } = /** @type {Element} */ (currentTarget).getBoundingClientRect();
+  return within(Math.floor(((clientX - left) / width) * (last + 1)), last);
+}
+
+/** `14:05`. @param {number} at */
+function minute(at) {
+  return clock(at).slice(0, 5);
+}
+
+/** @param {Chart} chart @param {number} index */
+function valueText({ quantity, values, partial }, index) {
+  const value = values[index];
+  if (value === null) return "no sample";
+  return `${partial.includes(index) ? "≥ " : ""}${QUANTITIES[quantity].format(value)}`;
+}
+
+/**
+ * Each sample is a column of its own, so no line crosses a gap. A value of zero keeps a thin column.
+ * @param {Chart} chart
+ * @param {number} peak
+ * @param {number | undefined} cursor
+ */
+function plot({ quantity, values, partial }, peak, cursor) {
+  const top = Math.max(peak * 1.1, QUANTITIES[quantity].least);
+  const paths = { complete: "", partial: "" };
+  for (const [index, value] of values.entries()) {
+    if (value === null) continue;
+    const height = Math.max(2, (HEIGHT * value) / top).toFixed(1);
+    paths[partial.includes(index) ? "partial" : "complete"] += `M${index} ${HEIGHT}v-${height}h1v${height}z`;
+  }
+  return svg(
+    "svg",
+    { viewBox: `0 0 ${values.length} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": true },
+    Object.entries(paths).map(([name, d]) => svg("path", { class: `chart-${name}`, d })),
+    cursor !== undefined && svg("path", { class: "chart-cursor", d: `M${cursor + 0.5} 0V${HEIGHT}` }),
+  );
+}
+
+/** @param {number} last @param {TimeOf} timeOf */
+function axis(last, timeOf) {
+  const shares = last < 4 ? [0, 1] : [0, 0.25, 0.5, 0.75, 1];
+  const ticks = Array.from(new Set(shares.map((share) => Math.round(share * last))), timeOf);
+  const labels = ticks.map((at) => h("span", null, minute(at)));
+  return h("div", { class: "chart-axis dim", "aria-hidden": true }, labels);
+}
+
+/** Explains only what the charts show. @param {ChartsView} view @param {string} scope */
+function note({ charts, stepSeconds }, scope) {
+  const step = duration(stepSeconds);
+  if (!charts.length) return `No samples yet. skep takes one every ${step}, on the nodes whose engine it can reach.`;
+  const sentences = [
+    charts.some(({ domain }) => !domain) && scope,
+    charts.some(({ domain }) => domain) && `The slowest response in each ${step}.`,
+    charts.some(({ values }) => values.includes(null)) && "A gap has no sample.",
+    charts.some(({ partial }) => partial.length) && "Amber leaves out an unmeasured container or a failed probe.",
+    charts[0].values.length * stepSeconds < DAY_SECONDS &&
+      "The charts begin again when the leader restarts or changes.",
+  ];
+  return sentences.filter(Boolean).join(" ");
+}

@@ -1,0 +1,47 @@
+"""The charts of services and machines in a real browser."""
+
+import re
+from unittest.mock import AsyncMock, patch
+from urllib.parse import quote
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from skep.api.access import Role
+from skep.model.charts import STEP_S, Chart, ChartsView, Quantity
+from tests.web.looks import assert_usable_in_all_looks
+from tests.web.site import Site
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_viewer_sees_the_charts_of_services_and_machines(page: Page, site: Site) -> None:
+    site.skip(3 * STEP_S)
+    site.open(page, "#/service/web", Role.VIEWER)
+    expect(page.get_by_role("region", name="Last 24 hours")).to_contain_text(re.compile(r"since [\d-]+ \d\d:\d\d"))
+    expect(page.locator(".chart-value")).to_contain_text(["peak 0.2 cores at", "peak 200 MiB at"])
+    page.evaluate("hash => location.hash = hash", f"#/machine/{quote(site.node_of('web.1').id, safe='')}")
+    expect(page.get_by_role("region", name="Last 24 hours")).to_contain_text("The sum over all containers.")
+    expect(page.get_by_role("slider")).to_have_count(2)
+
+
+def test_gaps_stay_empty_and_one_cursor_reads_all_charts(page: Page, site: Site) -> None:
+    cpus = Chart(Quantity.CPUS, "", (0, None, 1.5), ())
+    response = Chart(Quantity.RESPONSE, "shop.test", (0.02, None, 2.5), (2,))
+    values = page.locator(".chart-value")
+    with patch.object(site.core.charts, "view", AsyncMock(return_value=ChartsView(1.8e9, STEP_S, (cpus, response)))):
+        site.open(page, "#/service/web")
+        expect(values).to_contain_text(["peak 1.5 cores", "peak ≥ 2.5 s"])
+        expect(page.locator(".chart-complete").first).to_have_attribute("d", re.compile(r"^M0 [^M]+M2 [^M]+$"))
+        slider = page.get_by_role("slider", name="Response time of shop.test")
+        slider.hover()
+        expect(values).to_contain_text(["no sample", "no sample"])
+        slider.press("ArrowLeft")
+        expect(values).to_contain_text(["0 cores", "20 ms"])
+        assert_usable_in_all_looks(page)
+
+
+def test_a_leader_without_samples_says_so(page: Page, site: Site) -> None:
+    with patch.object(site.core.charts, "view", AsyncMock(return_value=ChartsView())):
+        site.open(page, "#/service/web")
+        expect(page.get_by_role("region", name="Last 24 hours")).to_contain_text("No samples yet")
