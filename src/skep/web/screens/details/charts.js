@@ -174,7 +174,7 @@ function note({ charts, stepSeconds }, scope) {
     charts.some(({ domain }) => !domain) && scope,
     charts.some(({ domain }) => domain) && `The slowest response in each ${step}.`,
     charts.some(({ values }) => values.includes(null)) && "A gap has no sample.",
-    charts.some(({ partial }) => partial.length) && "Amber leaves out an unmeasured container or a failed probe.",
+    charts.some(({ partial }) => partial.length) && "Amber may be too low: a measurement or a probe failed.",
     charts[0].values.length * stepSeconds < DAY_SECONDS &&
       "The charts begin again when the leader restarts or changes.",
   ];
