@@ -100,6 +100,17 @@ def test_one_who_comes_for_the_first_time_has_missed_nothing(server: Running, fr
         assert events.next()["id"] == "7"
 
 
+def test_a_thinned_past_is_a_gap_only_for_a_client_that_resumes(server: Running, front: FrontDouble) -> None:
+    front.log = [_event(n) for n in (2, 3, 7)]
+    with stream(server, "?since=2") as events:
+        assert events.next()["id"] == "3"
+        assert json.loads(events.next()["data"]) == {"after": 3, "next": 7}
+    with stream(server) as events:
+        assert [events.next()["id"] for _ in range(3)] == ["2", "3", "7"]
+        server.run(front.tell(_event(9)))
+        assert json.loads(events.next()["data"]) == {"after": 7, "next": 9}
+
+
 def test_a_number_from_another_journal_is_a_gap_and_what_comes_is_told(server: Running, front: FrontDouble) -> None:
     front.log = [_event(1), _event(2)]
     with stream(server, "?since=900") as events:

@@ -1,6 +1,9 @@
 """Events: numbered for ever, kept up to a number, written down when the store is there."""
 
 import asyncio
+from random import Random
+
+import pytest
 
 from skep.controller.repository.events import EventLog
 from skep.model.errors import UnavailableError
@@ -49,6 +52,50 @@ def test_no_more_events_are_stored_than_are_kept() -> None:
             event_log.say(WEB, "Missing", f"event {n}")
             await event_log.flush()
         assert len(await store.list("event/")) == 3
+
+    run(body)
+
+
+def test_routine_steps_leave_before_older_failures() -> None:
+    async def body() -> None:
+        event_log = await loaded(MemoryStore(), kept=6)
+        for reason in ("Ended", "Outdated", "Resolved", *["Configured", "Outdated"] * 50):
+            event_log.say(WEB, reason, "")
+        assert [event.seq for event in event_log.since(0)] == [1, 3, 100, 101, 102, 103]
+
+    run(body)
+
+
+@pytest.mark.parametrize("kept", [1, 2, 7, 20])
+def test_the_newer_half_is_complete_across_outages_and_restarts(kept: int) -> None:
+    async def body() -> None:
+        random = Random(kept)
+        store = Moody()
+        event_log = await loaded(store, kept)
+        for _ in range(200):
+            for _ in range(random.randint(1, 12)):
+                event_log.say(WEB, random.choice(["Ended", "Outdated", "Outdated"]), "")
+            half = min(event_log.newest, (kept + 1) // 2)
+            assert len(event_log.since(event_log.newest - half)) == half
+            store.away = random.random() < 0.3
+            await event_log.flush()
+            if not store.away:
+                successor = await loaded(store, kept)
+                assert successor.since(0) == event_log.since(0)
+                assert len(await store.list("event/")) <= kept
+                event_log = random.choice([event_log, successor])
+
+    run(body)
+
+
+def test_a_lower_limit_deletes_the_surplus_from_the_store() -> None:
+    async def body() -> None:
+        store = MemoryStore()
+        for kept in (10, 2):
+            event_log = await loaded(store, kept)
+            for _ in range(kept):
+                await event_log.announce(str(WEB), "Missing", "")
+        assert len(await store.list("event/")) == 2
 
     run(body)
 

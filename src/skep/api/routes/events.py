@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Annotated, Any
 
 import msgspec
@@ -44,6 +45,17 @@ class Gap:
     next: int
 
 
+@dataclass(frozen=True, slots=True)
+class _Filter:
+    """The filter of a stream. An empty `key` selects all events.
+
+    `past_gaps` are left out: a client that starts at the oldest event has not missed those dropped before it came.
+    """
+
+    key: str
+    past_gaps: set[Gap]
+
+
 def events_router(status: Status) -> APIRouter:
     """GET /v1/events and /v1/events/stream."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
@@ -68,8 +80,9 @@ def events_router(status: Status) -> APIRouter:
         last_event_id: Annotated[int | None, Header(ge=0, le=SEQ_MAX)] = None,
     ) -> StreamingResponse:
         after = since if last_event_id is None else last_event_id
+        past_gaps = set() if after else _gaps(await status.events(0, 0))
         return StreamingResponse(
-            _stream(request, status, after, key, await newest_event(status)),
+            _stream(request, status, after, _Filter(key, past_gaps), await newest_event(status)),
             media_type="text/event-stream",
             headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
@@ -83,6 +96,10 @@ async def newest_event(status: Status) -> int:
     return events[-1].seq if events else 0
 
 
+def _gaps(events: Sequence[Event]) -> set[Gap]:
+    return {Gap(older.seq, newer.seq) for older, newer in pairwise(events) if newer.seq > older.seq + 1}
+
+
 async def _long_list(events: Sequence[Event]) -> AsyncIterator[bytes]:
     """Serialise a long list as the client reads it, so it takes little memory and other requests run meanwhile."""
     async for part in json_parts(events):
@@ -90,7 +107,7 @@ async def _long_list(events: Sequence[Event]) -> AsyncIterator[bytes]:
     yield b"\n"
 
 
-async def _stream(request: Request, status: Status, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
+async def _stream(request: Request, status: Status, after: int, wanted: _Filter, newest: int) -> AsyncIterator[bytes]:
     """The server-sent events after the number `after`.
 
     Only the client's position in the journal is kept. A client that falls behind gets a gap event.
@@ -99,12 +116,12 @@ async def _stream(request: Request, status: Status, after: int, key: str, newest
     if after > newest:
         yield _encode_gap(Gap(after, newest + 1))
         after = newest
-    while (batch := await _next_batch(request, status, after, key)) is not None:
+    while (batch := await _next_batch(request, status, after, wanted)) is not None:
         text, after = batch
         yield text
 
 
-async def _next_batch(request: Request, status: Status, after: int, key: str) -> tuple[bytes, int] | None:
+async def _next_batch(request: Request, status: Status, after: int, wanted: _Filter) -> tuple[bytes, int] | None:
     """The next events as text, and the number of the last one. None ends the stream."""
     try:
         found = await until_stop(request, status.events(after, HEARTBEAT_S))
@@ -115,20 +132,20 @@ async def _next_batch(request: Request, status: Status, after: int, key: str) ->
     if not found:
         return HEARTBEAT, after
     batch = found[:BATCH]
-    text = b"".join(_encode_events(batch, after, key))
+    text = b"".join(_encode_events(batch, after, wanted))
     return text or HEARTBEAT, batch[-1].seq
 
 
-def _encode_events(found: Sequence[Event], after: int, key: str) -> Iterator[bytes]:
-    """The server-sent events for those of `found` that match `key`, and for gaps.
+def _encode_events(found: Sequence[Event], after: int, wanted: _Filter) -> Iterator[bytes]:
+    """The server-sent events for those of `found` that are wanted, and for gaps.
 
     Event numbers are consecutive, so a jump is a gap. `after` 0 starts at the oldest event without a gap.
     """
     for event in found:
-        if after and event.seq > after + 1:
+        if after and event.seq > after + 1 and Gap(after, event.seq) not in wanted.past_gaps:
             yield _encode_gap(Gap(after, event.seq))
         after = event.seq
-        if key in ("", event.key):
+        if wanted.key in ("", event.key):
             body = response_schema(Event).model_validate(event).model_dump_json(by_alias=True)
             yield f"id: {event.seq}\ndata: {body}\n\n".encode()
 

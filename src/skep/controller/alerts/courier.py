@@ -106,7 +106,7 @@ class Courier:
         before = self._outbox
         events = self._parts.event_log.since(self._outbox.cursor)
         found, deploying = await self._parts.results.find(before.on, events, before.deploying, self._clock.wall_s())
-        unread = events[0].seq - before.cursor - 1 if events else 0
+        unread = events[-1].seq - before.cursor - len(events) if events else 0
         if unread and self._stored:
             log.warning("events expired before alerts read them: raise events_kept", events=unread)
         cursor = events[-1].seq if events else before.cursor

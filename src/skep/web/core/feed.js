@@ -21,6 +21,8 @@ const CHANNEL = "skep.feed";
 /** The overview's stream has a heartbeat every 5 s. */
 const SILENCE_SECONDS = 12;
 const LEADER_SILENCE_MS = 15_000;
+/** The server decides which old events stay, so the page reloads the list after this many new ones. */
+const EVENTS_PER_RELOAD = 500;
 
 export class Feed {
   #channel = new BroadcastChannel(CHANNEL);
@@ -116,14 +118,19 @@ export class Feed {
       case "heartbeat":
         return this.#checkVersion(message.version);
       case "event":
-        if (message.event.seq === lastEventNumber() + 1) store.addEvent(message.event);
-        else if (message.event.seq > lastEventNumber()) this.#reloadEvents();
-        return;
+        return this.#addEvent(message.event);
       case "gap":
         return this.#reloadEvents();
       case "offline":
         return store.setOnline(false);
     }
+  }
+
+  /** @param {Event} event */
+  #addEvent(event) {
+    const step = event.seq - lastEventNumber();
+    if (step === 1) store.addEvent(event);
+    if (step > 1 || event.seq % EVENTS_PER_RELOAD === 0) this.#reloadEvents();
   }
 
   /** A snapshot may come from a new server, with another version and other event numbers. @param {Update} update */
