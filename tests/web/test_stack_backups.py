@@ -30,6 +30,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     site.open(page, "#/stack/shop")
     backups = region(page, "Backups of stack shop")
     expect(backups).to_contain_text("Last setnoneProvennever")
+    expect(backups).to_contain_text("drills run every Sunday at 05:00 UTC")
     expect(backups).to_contain_text(start("backup"))
     start("drill")
     expect(backups).to_contain_text("files restored in")

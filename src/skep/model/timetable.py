@@ -48,6 +48,8 @@ _WEEKDAYS = {name: day for day, name in enumerate(("SUN", "MON", "TUE", "WED", "
     str(day): day for day in range(8)
 }
 _DAY_NAMES = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")
+_LISTED_MAX = 12
+"""The most times that a schedule in words lists."""
 _ZONE_PREFIXES = ("CRON_TZ=", "TZ=")
 _NEVER = "is never due: no date has this day and time"
 
@@ -124,20 +126,47 @@ def first_due_times_s(schedule: str, timezone: str, time_s: float) -> tuple[floa
 
 
 def in_words(schedule: str, timezone: str) -> str:
-    """A valid schedule as `every Sunday at 05:00 UTC`. Empty unless it is an interval, hourly, daily or weekly."""
+    """A valid schedule as `every Sunday at 05:00 UTC`. Empty if it has no short description."""
     table = timetable(schedule, timezone)
     if isinstance(table, _Interval):
         return f"every {duration_text(table.every_s)}"
     assert isinstance(table, _Calendar)
-    minute, hour, day, month, weekday = table.minutes.split()
-    if table.seconds != (0,) or not minute.isdecimal() or (day, month) != ("*", "*"):
+    _, hour, day, month, weekday = table.minutes.split()
+    if table.seconds != (0,) or month != "*":
         return ""
-    if (hour, weekday) == ("*", "*"):
-        return f"every hour at minute {int(minute)}"
-    if not hour.isdecimal() or not (weekday == "*" or weekday.upper() in _WEEKDAYS):
+    due = CronSim(table.minutes, _ORIGIN)
+    if hour == day == weekday == "*":
+        return _minutes_in_words(sorted(due.minutes))
+    days = _days_in_words(day, weekday)
+    times = [f"{hour:02}:{minute:02}" for hour in sorted(due.hours) for minute in sorted(due.minutes)]
+    if not days or len(times) > _LISTED_MAX:
         return ""
-    days = "day" if weekday == "*" else _DAY_NAMES[_WEEKDAYS[weekday.upper()] % 7]
-    return f"every {days} at {int(hour):02}:{int(minute):02} {zone_name(schedule, timezone)}"
+    return f"{days} at {_joined(times)} {zone_name(schedule, timezone)}"
+
+
+def _minutes_in_words(minutes: list[int]) -> str:
+    """The minutes of each hour, or "" if they are many and uneven."""
+    step = 60 // len(minutes)
+    if step < 60 and 60 % step == 0 and minutes == list(range(0, 60, step)):
+        return "every minute" if step == 1 else f"every {step} minutes"
+    return f"every hour at minute {_joined([*map(str, minutes)])}" if len(minutes) <= _LISTED_MAX else ""
+
+
+def _days_in_words(day: str, weekday: str) -> str:
+    """The days of the month or of the week, or "" for rarer rules, such as the second Monday."""
+    if day == weekday == "*":
+        return "every day"
+    if weekday == "*" and day.replace(",", "").isdecimal():
+        return f"on day {_joined(day.split(','))} of the month"
+    if day != "*" or "#" in weekday or "L" in weekday.upper():
+        return ""
+    week = islice(CronSim(f"0 0 * * {weekday}", _ORIGIN), 7)
+    numbers = sorted({date.isoweekday() for date in week})
+    return f"every {_joined([_DAY_NAMES[number % 7] for number in numbers])}"
+
+
+def _joined(words: list[str]) -> str:
+    return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
 def zone_name(schedule: str, timezone: str) -> str:

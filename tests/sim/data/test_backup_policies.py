@@ -56,7 +56,9 @@ async def test_plans_name_a_missing_secret_and_the_list_shows_the_failure(shop: 
     await shop.until(shop.history, 400)
     [volume] = (await shop.core.volumes.list()).volumes
     assert volume.backup_error.count("needs secret absent") == 1
-    assert ("@every 5m" in volume.policy, "daily 7" in volume.policy, shop.restic.calls) == (True, True, [])
+    assert "to offsite every 5m, next at" in volume.policy
+    assert "daily 7" in volume.policy
+    assert shop.restic.calls == []
 
 
 @with_repository

@@ -55,7 +55,7 @@ async def test_a_backup_and_a_drill_that_are_due_together_take_turns(app: Applic
     assert [(view.name, view.backup_s) for view in volumes] == [(DATA, backup.set_s), (UPLOADS, backup.set_s)]
     [shown] = {view.stack_backups for view in volumes if view.stack_backups}
     assert (shown.set_id, shown.proof, shown.restore_s) == (drill.set_id, Proof.VERIFIED, drill.restore_s)
-    assert "drills run on the schedule" in (await app.core.sets.backups("shop", stored=True)).policy
+    assert "drills run every 5 minutes" in (await app.core.sets.backups("shop", stored=True)).policy
 
 
 @pytest.mark.parametrize(("first", "key", "role"), [(BACKUP, "drill", "dump"), (DRILL, "schedule", "load")])

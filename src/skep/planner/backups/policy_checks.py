@@ -191,7 +191,11 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 
     def when(schedule: str) -> str:
         next_s = next_due_s(schedule, policy.timezone, now_s) if schedule else None
-        return f"on the schedule {schedule}, next at {time_text(next_s)}" if next_s else "only on a command"
+        if not next_s:
+            return "only on a command"
+        due = due_text(schedule, policy.timezone, now_s)
+        is_interval = "@every" in schedule  # its words name no time of day
+        return f"{due}, next at {time_text(next_s)}" if is_interval else due
 
     text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
     if isinstance(policy, StackPolicy):
