@@ -95,6 +95,23 @@ def test_use_stands_beside_limits_and_unknown_is_never_zero(open_overview: Open)
     expect(disks).to_have_text(["?"] * 3)
 
 
+def test_unknown_is_counted_neither_as_up_nor_as_down(open_overview: Open) -> None:
+    overview = healthy(workers=5)
+    page, site = open_overview(overview)
+    site.update(
+        nodes=changed(overview.nodes, "wkr-1", state=NodeState.UNKNOWN),
+        services=changed(overview.services, "web", stale=True),
+    )
+    totals = page.locator(".totals dd")
+    expect(totals).to_have_text(["17/25, 8 unknown", "7/8, 1 unknown", "3/3, tolerates 1 failure"])
+    expect(row(page, "web").locator(".count")).to_have_text("?/8")
+    expect(row(page, "web").locator(".replica.unknown")).to_have_count(8)
+    site.update(clusters=changed(overview.clusters, "prod", stale=True))
+    expect(totals).to_have_text(["unknown"] * 3)
+    site.show(overview)
+    expect(page.locator(".matrix [data-href] .replica.unknown")).to_have_count(0)
+
+
 def test_a_routine_problem_leaves_no_row_behind(open_overview: Open) -> None:
     page, site = open_overview(replace(SMALL, problems=(PROBLEMS[0], replace(PROBLEMS[2], routine=True))))
     site.show(replace(SMALL, problems=()))

@@ -118,13 +118,17 @@ class ClusterSummary:
 
 @dataclass(frozen=True, slots=True)
 class GroupSummary:
-    """A group. `id` is its name. `cluster` and `role` are empty outside a Swarm."""
+    """A group. `id` is its name. `cluster` and `role` are empty outside a Swarm.
+
+    It is `stale` while its machines or their health cannot be read. `ready` is then no current count.
+    """
 
     id: str
     cluster: str
     role: str
     desired: int
     ready: int
+    stale: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,6 +183,7 @@ class ServiceSummary:
     `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
     `stopped` says who stopped it and why, or is empty. `schedule` and `url` are null unless it has one.
     `cpusLimit` in cores and `memoryLimit` in bytes apply to each replica of the newest release. 0 is no limit.
+    It is `stale` while its replicas cannot be listed. `ready` is then no current count.
     """
 
     id: str
@@ -197,6 +202,7 @@ class ServiceSummary:
     url: UrlView | None = None
     cpus_limit: float = 0.0
     memory_limit: int = 0
+    stale: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -117,7 +117,7 @@ function drawTooltip(target) {
   tooltip.toggleAttribute("hidden", !replica);
   if (!replica) return;
   const node = store.nodes.get(replica.node);
-  const state = ` ${STATE_LABELS[replica.state]}${node ? ` on ${node.name}` : ""}`;
+  const state = ` ${STATE_LABELS[store.stateOf(replica)]}${node ? ` on ${node.name}` : ""}`;
   const age = replica.sinceSeconds > 0 && [" · ", since(replica.sinceSeconds)];
   const restarts = replica.restarts > 0 && ` · ${counted(replica.restarts, "restart")}`;
   patch(

@@ -45,7 +45,7 @@ export function stateSquare(state) {
 
 /** A square with a tooltip. @param {ReplicaSummary} replica */
 export function replicaSquare(replica) {
-  return h("i", { class: `replica ${replica.state}`, key: replica.id });
+  return h("i", { class: `replica ${store.stateOf(replica)}`, key: replica.id });
 }
 
 /** The replica that a square stands for. @param {EventTarget | null} target */
@@ -57,7 +57,9 @@ export function replicaAt(target) {
 /** The replicas of each state that occurs, in the order of the legend. @param {ReplicaSummary[]} replicas */
 export function byState(replicas) {
   const order = Object.keys(STATE_LABELS);
-  return [...Map.groupBy(replicas, (replica) => replica.state)].sort(([a], [b]) => order.indexOf(a) - order.indexOf(b));
+  return [...Map.groupBy(replicas, (replica) => store.stateOf(replica))].sort(
+    ([a], [b]) => order.indexOf(a) - order.indexOf(b),
+  );
 }
 
 /** `2 running, 1 dead`. @param {ReplicaSummary[]} replicas */
@@ -66,7 +68,7 @@ export function describeReplicas(replicas) {
   return counts.join(", ") || "no replicas";
 }
 
-/** `5/6` for a workload, stack or group, or `?/6` if its cluster cannot be read. @param {string} kind @param {string} id */
+/** `5/6` for a workload, stack or group, or `?/6` if it cannot be read. @param {string} kind @param {string} id */
 export function readyCount(kind, id) {
   const item = kind === "workload" ? store.services.get(id) : kind === "group" && store.groups.get(id);
   const items = kind === "stack" ? store.servicesOf(id) : item ? [item] : [];

@@ -410,6 +410,7 @@ export interface GroupSummary {
   role: string;
   desired: number;
   ready: number;
+  stale: boolean;
 }
 
 export interface Image {
@@ -1069,6 +1070,7 @@ export interface ServiceSummary {
   url: UrlView | null;
   cpusLimit: number;
   memoryLimit: number;
+  stale: boolean;
 }
 
 export interface ServiceUse {

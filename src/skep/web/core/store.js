@@ -20,7 +20,6 @@ import { sortedBy } from "./format.js";
 export const ATTENTIONS = ["needs-you", "under-way", "on-purpose"];
 const HEALTHY_STATES = new Set(["running", "old", "completed"]);
 const RESOLVED_MS = 20_000;
-const EVENTS_KEPT = 1000;
 
 /** Sets of items by key. @template T */
 class Index {
@@ -144,9 +143,20 @@ class Store {
     return this.problemsOf(kind, id).find((problem) => kind !== "node" || problem.kind !== "workload")?.attention ?? "";
   }
 
-  /** Whether the item's cluster cannot be read. @param {{cluster: string}} item */
+  /** Whether the item or its cluster cannot be read. @param {{cluster: string, stale?: boolean}} item */
   isStale(item) {
-    return this.clusters.get(item.cluster)?.stale ?? false;
+    return Boolean(item.stale || this.clusters.get(item.cluster)?.stale);
+  }
+
+  /** A replica's state, which is unknown while its service cannot be read. @param {ReplicaSummary} replica */
+  stateOf(replica) {
+    const service = this.services.get(replica.service);
+    return service && this.isStale(service) ? "unknown" : replica.state;
+  }
+
+  /** Whether skep cannot tell if the node is up. @param {NodeSummary} node */
+  isUnknown(node) {
+    return node.state === "unknown" || this.isStale(node);
   }
 
   /** @param {(change: Change) => void} listener @param {AbortSignal} [signal] */
@@ -180,7 +190,7 @@ class Store {
 
   /** @param {Event} event */
   addEvent(event) {
-    this.events = [...this.events, event].slice(-EVENTS_KEPT);
+    this.events = [...this.events, event];
     this.#change.events.push(event);
     this.#notify();
   }
@@ -188,7 +198,7 @@ class Store {
   /** @param {Event[]} events */
   setEvents(events) {
     this.#change.all ||= this.events.length > 0 && events.length === 0;
-    this.events = events.slice(-EVENTS_KEPT);
+    this.events = events;
     this.#change.events.push(...this.events);
     this.#notify();
   }
@@ -199,6 +209,8 @@ class Store {
     const change = this.#change;
     change.all ||= !removed || update.clusters.some(({ id, stale }) => stale !== this.isStale({ cluster: id }));
     change.all ||= Boolean(removed?.clusters.some((id) => this.isStale({ cluster: id })));
+    const toggled = update.services.filter(({ id, stale }) => stale !== this.services.get(id)?.stale);
+    for (const replica of toggled.flatMap(({ id }) => this.replicasOf(id))) this.#markChanged(replica);
     const resizedGroups = this.#resizedGroups(update);
     for (const id of resizedGroups) change.groups.add(id);
     // Stacks and groups inherit the problems of their members.

@@ -120,7 +120,7 @@ function state(row) {
 
 /** @param {Row} row */
 function replicaCount({ node }) {
-  return node?.nodeId && String(store.replicasOn(node.id).length);
+  return node?.nodeId && (store.isUnknown(node) ? "?" : String(store.replicasOn(node.id).length));
 }
 
 /** @param {Row} row */

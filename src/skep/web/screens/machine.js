@@ -108,9 +108,8 @@ function machinePanel(node, member, events) {
     id: node.id,
     cluster: node.cluster,
     problems: store.problemsOf("node", node.id),
-    summary:
-      node.state === "unknown" ? "The machine's state is unknown" : `The machine is ${nodeStatus(node) || "ready"}`,
-    isReady: node.state === "ready",
+    summary: store.isUnknown(node) ? "The machine's state is unknown" : `The machine is ${nodeStatus(node) || "ready"}`,
+    isReady: node.state === "ready" && !store.isUnknown(node),
     events,
     steps: member?.next ? [{ text: member.next, atSeconds: member.nextAtSeconds }] : [],
   });

@@ -31,7 +31,7 @@ const SERVICES = {
   columns: [
     { title: "Service", cell: nameLink },
     { title: "Ready", class: "num", cell: readyCell },
-    { title: "State", class: "state", cell: (row) => row.member?.life },
+    { title: "State", class: "state", cell: state },
     { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
     { title: "Build", class: "dim labelled", optional: true, cell: ({ service }) => service && buildCell(service) },
     ...RESOURCES.map((resource) => ({
@@ -43,7 +43,7 @@ const SERVICES = {
     { title: "Problem and next step", class: "notes", cell: notes },
   ],
   key: (row) => row.id,
-  text: (row) => [row.id, row.service?.image, row.member?.life].join(" "),
+  text: (row) => [row.id, row.service?.image, state(row)].join(" "),
   isHealthy: (row) => Boolean(row.service) && !store.attentionOf("workload", row.id) && !outageSign([row.service]),
   empty: "This stack has no services.",
 };
@@ -86,7 +86,8 @@ export function render(name, signal) {
       if (notFound) return null;
       if (!view && !error && rows.length === 0) return "loading";
       const cluster = view?.cluster || rows[0]?.service?.cluster || "";
-      const count = view ?? { ready: rows.filter(SERVICES.isHealthy).length, desired: rows.length };
+      const { ready, desired } = view ?? { ready: rows.filter(SERVICES.isHealthy).length, desired: rows.length };
+      const count = { ready, desired, cluster, stale: rows.some(({ service }) => service?.stale) };
       const member = view?.volumes.find((volume) => volume.stackBackups?.stack === name);
       return {
         breadcrumbs: [{ label: name }],
@@ -142,6 +143,11 @@ function ports(services) {
 /** @param {Row} row */
 function nameLink({ id, name, service }) {
   return service ? [outageSign([service]), h("a", { class: "row", href: href("service", id) }, name)] : name;
+}
+
+/** @param {Row} row */
+function state({ service, member }) {
+  return service && store.isStale(service) ? "unknown" : member?.life;
 }
 
 /** The next column says that a service is stopped. @param {Row} row */

@@ -26,7 +26,7 @@ from skep.model.overview import (
     StackSummary,
 )
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
-from skep.model.state import EVERYTHING, ConditionType, Life, Member
+from skep.model.state import EVERYTHING, HEALTH, ConditionType, Life, Member
 from skep.planner.crashes import was_up_before_exit
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep, ObjectFacts, Shortfall, object_problems
 from skep.planner.explain.problems import Symptom
@@ -74,11 +74,12 @@ def summarise(
     spec = spec_of(state.document.spec)
     summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
     shortfalls: tuple[Shortfall, ...] = ()
-    is_unlisted = view.kind != Kind.STACK and (seen is None or EVERYTHING in seen.observed.silent)
+    is_unlisted = view.kind != Kind.STACK and _is_silent(state, EVERYTHING)
     if view.kind == Kind.STACK:
         summary.stacks = (StackSummary(view.name, view.commit),)
     elif isinstance(spec, GroupSpec):
-        summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
+        is_stale = is_unlisted or _is_silent(state, HEALTH)
+        summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready, is_stale),)
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
     elif isinstance(spec, WorkloadSpec) and (must_not_run(state.document) or (seen and seen.desired.halted)):
@@ -107,6 +108,11 @@ def summarise(
     return summary
 
 
+def _is_silent(state: ObjectState, source: str) -> bool:
+    """Whether the object has not been observed yet, or `source` did not respond."""
+    return state.seen is None or source in state.seen.observed.silent
+
+
 def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaSummary]) -> ServiceSummary:
     view = state.view
     previous = state.record.settled_image_spec
@@ -117,6 +123,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         image=view.image,
         mode="job" if spec.restart.once else spec.mode,
         desired=view.desired,
+        stale=_is_silent(state, EVERYTHING),
         ready=view.ready if spec.restart.once else sum(replica.state in UP for replica in replicas),
         generation=view.generation,
         previous_image=previous if has_old else "",

@@ -117,7 +117,7 @@ export class LogsTab {
     patch(this.#status);
     this.#list.setNotes({
       start: `Starts with up to ${this.#tail.toLocaleString("en")} lines of each container.`,
-      empty: this.#request ? "Loading…" : "No replica that skep manages runs here.",
+      empty: this.#request ? "Loading…" : "skep knows of no replica here.",
     });
     this.#list.clear();
     this.#connect();

@@ -28,7 +28,7 @@ export function replicaTable(screen) {
     { title: "Last error and next step", class: "notes", cell: errorAndNextStep },
     { title: "Open", class: "row-actions", cell: (replica) => consoleButtons(replica, screen) },
   ];
-  const empty = isMachine ? "No replica that skep manages runs here." : "This service has no replicas.";
+  const empty = isMachine ? "skep knows of no replica here." : "skep knows of no replica of this service.";
   return new Table({ title: "Replicas", columns, key: (replica) => replica.id, text, isHealthy, empty }, screen.redraw);
 }
 

@@ -102,11 +102,15 @@ export function removedPanel(kind, events) {
 
 /**
  * Summarises a count: "All 3 replicas are ready".
- * @param {{ready: number, desired: number}} count
+ * @param {{ready: number, desired: number, cluster: string, stale?: boolean}} count
  * @param {string} noun
  * @param {string} [state]
  */
-export function readiness({ ready, desired }, noun, state = "ready") {
+export function readiness(count, noun, state = "ready") {
+  if (store.isStale(count)) {
+    return { isReady: false, sign: icon("unknown"), summary: `The state of the ${noun}s is unknown` };
+  }
+  const { ready, desired } = count;
   const isReady = ready >= desired;
   if (ready !== desired) return { isReady, summary: `${ready} of ${counted(desired, noun)} ${state}` };
   if (desired === 0) return { isReady, summary: `No ${noun}s are desired` };

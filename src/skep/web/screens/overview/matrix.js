@@ -183,7 +183,7 @@ export class Matrix {
 
 /** @param {ServiceSummary[]} services */
 function stackRemark(services) {
-  if (services.some((service) => store.isStale(service))) return "state unknown";
+  if (services.some((service) => store.isStale(service))) return "unknown";
   const others = services.filter((service) => !service.stopped || service.ready > 0);
   const ready = others.filter((service) => service.ready >= service.desired).length;
   if (!others.length) return "stopped";

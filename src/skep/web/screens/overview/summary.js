@@ -49,36 +49,42 @@ function verdict(services) {
   return (store.unmanaged.size ? "skep manages no services yet" : "No services yet") + but;
 }
 
-/** @param {string} label @param {number} ready @param {number} desired @param {Child} remark */
-function total(label, ready, desired, remark) {
-  const value = h("dd", null, `${ready}/${desired}`, remark && h("span", { class: "dim" }, ", ", remark));
+/** @param {string} label @param {string} count @param {Child} remark */
+function total(label, count, remark) {
+  const value = h("dd", null, count, remark && h("span", { class: "dim" }, ", ", remark));
   return h("div", { key: label }, h("dt", null, label), value);
-}
-
-function lastKnown() {
-  return [...store.clusters.values()].some((cluster) => cluster.stale) && "last known";
 }
 
 /** @param {ServiceSummary[]} services */
 function replicaTotal(services) {
-  const ready = sum(services, (service) => service.ready);
+  if (!services.length) return null;
+  const known = services.filter((service) => !store.isStale(service));
+  if (!known.length) return total("Replicas", "unknown", null);
+  const ready = sum(known, (service) => service.ready);
   const desired = sum(services, (service) => service.desired);
-  return services.length > 0 && total("Replicas", ready, desired, lastKnown());
+  const unknown = desired - sum(known, (service) => service.desired);
+  return total("Replicas", `${ready}/${desired}`, unknown > 0 && `${unknown} unknown`);
 }
 
 function nodeTotal() {
-  const ready = [...store.nodes.values()].filter((node) => node.state === "ready").length;
-  return store.nodes.size > 0 && total("Nodes", ready, store.nodes.size, lastKnown());
+  if (!store.nodes.size) return null;
+  const known = [...store.nodes.values()].filter((node) => !store.isUnknown(node));
+  if (!known.length) return total("Nodes", "unknown", null);
+  const ready = known.filter((node) => node.state === "ready").length;
+  const unknown = store.nodes.size - known.length;
+  return total("Nodes", `${ready}/${store.nodes.size}`, unknown > 0 && `${unknown} unknown`);
 }
 
 /** With several Swarms, the one that tolerates the fewest failures is named. */
 function raftTotal() {
-  const swarms = [...store.clusters.values()].filter((cluster) => cluster.managers && !cluster.stale);
+  const all = [...store.clusters.values()].filter((cluster) => cluster.managers);
+  const swarms = all.filter((swarm) => !swarm.stale);
   const [weakest] = swarms.toSorted((a, b) => a.managersMayFail - b.managersMayFail);
-  if (!weakest) return null;
+  if (!weakest) return all.length > 0 && total("Managers", "unknown", null);
   const reachable = sum(swarms, (swarm) => swarm.managersReachable);
-  const members = sum(swarms, (swarm) => swarm.managers);
+  const members = sum(all, (swarm) => swarm.managers);
+  const unknown = members - sum(swarms, (swarm) => swarm.managers);
   const tolerance = `tolerates ${weakest.managersMayFail ? counted(weakest.managersMayFail, "failure") : "no failure"}`;
   const where = swarms.length > 1 ? ` in ${weakest.id}` : "";
-  return total("Managers", reachable, members, `${tolerance}${where}`);
+  return total("Managers", `${reachable}/${members}`, unknown ? `${unknown} unknown` : `${tolerance}${where}`);
 }
