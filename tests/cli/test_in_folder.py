@@ -18,6 +18,7 @@ from skep.cli.install import servers
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.stacks.options import NO_OPTIONS
+from skep.cli.install.terminal import Terminal as Console
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.system.server_socket import SUDO_NAME
@@ -128,7 +129,7 @@ def test_an_install_logs_in_to_one_server_for_all_its_requests(
     monkeypatch.setattr(server_list, "HEAD_START_S", DEADLINE_S)
     monkeypatch.setattr(servers, "ANNOUNCE_S", DEADLINE_S)
     first, second, third = (listed.target for listed in folder.hosts())
-    machines = Machines("prod", folder.machines(), lambda *_: None, adopt=False)
+    machines = Machines("prod", folder.machines(), Console(is_confirmed=True), adopt=False)
     with closing(ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", NO_OPTIONS)) as leader:
         leader.begin_login(first)
         eventually(lambda: host.logins, 1)

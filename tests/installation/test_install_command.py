@@ -139,7 +139,7 @@ def machines(monkeypatch: pytest.MonkeyPatch) -> Machines:
     """Their waits take no time."""
     monkeypatch.setattr("time.monotonic", itertools.count().__next__)
     monkeypatch.setattr("time.sleep", lambda _: None)
-    return Machines("prod", machines_file({A: MANAGER, B: WORKER, C: WORKER}), lambda *_: None, adopt=True)
+    return Machines("prod", machines_file({A: MANAGER, B: WORKER, C: WORKER}), Terminal(is_confirmed=True), adopt=True)
 
 
 @pytest.mark.parametrize(("skipped", "staying", "lists"), [([B, C], [], [[A], [B]]), ([B], [C], [[A, C], [B]])])

@@ -18,6 +18,7 @@ from itertools import pairwise, takewhile
 from typing import Any, Protocol
 
 from skep.cli.api_requests import quoted
+from skep.cli.board import STATUS, Board, active_board
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError, StaleAnswerError
 from skep.cli.failed_release import HISTORY_TIMEOUT_S, aftermath, ways_back
@@ -104,11 +105,33 @@ class LiveProgress:
         self._draw(text)
 
 
+class BoardProgress:
+    """A row on the board for each object."""
+
+    def __init__(self, board: Board) -> None:
+        self._began_s = time.monotonic()
+        self._board = board
+
+    def show(self, lines: Sequence[ProgressLine]) -> None:
+        width = max((len(line.key) for line in lines), default=0)
+        rows = {line.key: plain(line.key).ljust(width + 2) + plain(line.text) for line in lines}
+        self._board.show({**rows, STATUS: f"{time.monotonic() - self._began_s:.0f} s"})
+
+    def say(self, text: str) -> None:
+        self._board.update(STATUS, plain(text))
+
+
 @contextmanager
 def open_progress(quiet: bool = False) -> Iterator[ProgressDisplay]:
     """Choose the display that suits stderr."""
     if quiet:
         yield LiveProgress(lambda _: None)
+        return
+    if board := active_board():
+        try:
+            yield BoardProgress(board)
+        finally:
+            board.settle()
         return
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield PlainProgress()

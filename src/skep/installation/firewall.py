@@ -24,6 +24,7 @@ class FirewallSteps:
         self._survey = survey
         self._hosts = hosts
         self._report = console.progress
+        self._note = console.note
         self._states = {state.address: state for state in survey.hosts}
         self._unable: set[str] = set()
 
@@ -95,7 +96,7 @@ class FirewallSteps:
                 raise
             self._unable.add(address)
             cause = " ".join(str(error).split())
-            self._report("", f"warning: {cause}. Its ports stay open. Fix that, or set `firewall = false` in skep.toml")
+            self._note("", f"warning: {cause}. Its ports stay open. Fix that, or set `firewall = false` in skep.toml")
 
     async def _roll_back(self, changed: Sequence[HostState], table: FirewallTable) -> str:
         """Put the old tables back, and describe the outcome for the user."""

@@ -60,6 +60,7 @@ class StepRunner:
         self._states = {state.address: state for state in self.survey.hosts}
         self._known = (*self._states, *self.survey.silent)
         self._report = self.outside.console.progress
+        self._note = self.outside.console.note
 
     async def run(self) -> None:
         firewall = FirewallSteps(self.survey, self.hosts, self.outside.console)
@@ -99,6 +100,7 @@ class StepRunner:
                 await as_a_whole[step.act](step)
             else:
                 await on_each_host(step.hosts, partial(for_each_host[step.act], step))
+        self.outside.console.end_progress([address for address in self._states if address not in self.survey.skipped])
 
     def require_lock(self) -> None:
         """Raise RefusedError if this install has lost the locks of all listed hosts."""
@@ -224,13 +226,13 @@ class StepRunner:
 
     async def _back_up(self, _: InstallStep, address: str) -> None:
         path = await self.hosts[address].back_up()
-        self._report(address, f"saved skep's state in {path}")
+        self._note(address, f"saved skep's state in {path}")
 
     async def _try_backup(self, step: InstallStep, address: str) -> None:
         try:
             await self._back_up(step, address)
         except RejectedError as error:
-            self._report(address, f"repairing without a backup: {error}")
+            self._note(address, f"repairing without a backup: {error}")
 
     async def _revive(self, step: InstallStep, address: str) -> None:
         """Start the server with its new setup, without waiting for it."""
@@ -273,7 +275,7 @@ class StepRunner:
         """Remove a server that has no Swarm. Its state is renamed, not deleted."""
         self._report(address, "removing the server, which has no Swarm")
         if folder := await self.hosts[address].set_state_aside():
-            self._report(address, f"its state and backups are now in {folder}")
+            self._note(address, f"its state and backups are now in {folder}")
         await self.hosts[address].remove_server()
         await self._examine(address)
 
@@ -325,7 +327,7 @@ class StepRunner:
         async def release(address: str) -> None:
             await self._examine(address)
             if self._states[address].swarm.id:
-                self._report(address, "warning: it still is in a Swarm. To end that, run `docker swarm leave` on it")
+                self._note(address, "warning: it still is in a Swarm. To end that, run `docker swarm leave` on it")
             self._report(address, "removing the managers' keys")
             await self.hosts[address].remove()
 

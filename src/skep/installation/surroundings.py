@@ -1,7 +1,7 @@
 """The interfaces through which an install reaches the hosts, the servers' API and the user."""
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -125,7 +125,19 @@ class Console(Protocol):
         """Ask the user to go ahead, and raise a SkepError otherwise. Its message begins with `otherwise`."""
 
     def progress(self, address: str, text: str) -> None:
-        """Report the work on a host. The address is empty for this computer."""
+        """Report the work on a host. The address is empty for this computer. The next report may replace it."""
+
+    def note(self, address: str, text: str) -> None:
+        """Like `progress`, for a warning or a result, which must stay on the screen."""
+
+    def end_progress(self, done: Collection[str]) -> None:
+        """End the reports so far. All steps have succeeded on the hosts that are `done`."""
+
+    def build_log(self, address: str, text: str) -> AbstractContextManager[int | None]:
+        """Report a build, and give the file descriptor for its output, or None for stderr.
+
+        The user sees that output at the latest when the block raises a SkepError.
+        """
 
 
 @dataclass(frozen=True, slots=True)

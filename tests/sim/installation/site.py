@@ -6,7 +6,7 @@ The invariants are checked before and after each operation, and an install can b
 import itertools
 import json
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -131,6 +131,15 @@ class Site:
             raise RefusedError("nothing was changed")
 
     def progress(self, address: str, text: str) -> None:
+        assert not text.startswith("warning"), "the next report would erase it"
+
+    def end_progress(self, done: Collection[str]) -> None:
+        pass
+
+    def build_log(self, address: str, text: str) -> nullcontext[None]:
+        return nullcontext()
+
+    def note(self, address: str, text: str) -> None:
         if text.startswith("warning"):
             self.warnings = (*self.warnings, text)
 

@@ -20,6 +20,7 @@ from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.options import NO_OPTIONS
+from skep.cli.install.terminal import Terminal
 from skep.installation.surroundings import Preview
 from skep.model.commit import CommitStack
 from skep.model.source import SourceOptions
@@ -73,7 +74,7 @@ class Team:
 
     def leader(self, *, is_new: bool = False, rebuilds: bool = False) -> ApiLeader:
         admin, file = self.admin, SourceFile("machines.yaml", json.dumps(managers(A, B, C)))
-        groups = machines.Machines("managers", file, lambda *_: None, adopt=False)
+        groups = machines.Machines("managers", file, Terminal(is_confirmed=True), adopt=False)
         leader = ApiLeader(groups, admin.settings, admin.read(), "build", NO_OPTIONS, logins=LoginsTo(admin))
         leader.handover = Handover(self.options, self.setup, is_new=is_new or rebuilds)
         leader.switch = DefaultsSwitch(admin.folder.marker.defaults)

@@ -14,6 +14,7 @@ from skep.cli.polling import poll
 from skep.cli.spec_files import File, post_files
 from skep.cli.tables import View, objects, state_of
 from skep.cli.wait import Goal, goals, judge
+from skep.installation.surroundings import Console
 from skep.model.errors import RefusedError
 from skep.model.spec import Allocation, GroupSpec, Kind
 from skep.specs import parse
@@ -34,14 +35,15 @@ OUTAGE_S = 60.0
 class Machines:
     """Plans, applies and awaits the groups of the installation `name`.
 
-    `tell` gets a host's address or a group's key, and its progress. Hosts that are `skipped` did not answer or are not
-    ready. Those that are `staying` are old managers that keep their role until the new servers run.
+    Hosts that are `skipped` did not answer or are not ready. Those that are `staying` are old managers that keep their
+    role until the new servers run.
     """
 
-    def __init__(self, name: str, file: parse.SourceFile, tell: Callable[[str, str], None], *, adopt: bool) -> None:
+    def __init__(self, name: str, file: parse.SourceFile, console: Console, *, adopt: bool) -> None:
         self._name = name
         self._file = file
-        self._tell = tell
+        self._tell = console.progress
+        self._note = console.note
         self._adopt = adopt
         specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
         self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
@@ -98,7 +100,7 @@ class Machines:
             for change in changes:
                 if change["change"] != "unchanged":
                     for note in change["notes"]:
-                        self._tell(change["key"], note)
+                        self._note(change["key"], note)
         if faults := self._wait(client, goals(changes), skipped):
             raise CommandError(
                 "\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."])

@@ -1,22 +1,33 @@
 """Prints the plan and the progress of an install, and asks its question."""
 
+import asyncio
 import getpass
 import os
 import signal
 import socket
 import sys
+import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from skep.cli.board import active_board
 from skep.cli.errors import CommandError
 from skep.cli.output import flush, plain, say, without_controls
+from skep.cli.polling import POLL_S
 from skep.cli.question import ask
+from skep.model.errors import SkepError
+
+_TAIL_BYTES = 4096
+"""The part of a build's log that is searched for its last line."""
 
 
 class Terminal:
-    """Implements Console. The plan goes to stdout, and the rest to stderr."""
+    """Implements Console. The plan goes to stdout, and the rest to stderr.
+
+    Inside `brief_progress`, each host has one row of the board. Otherwise each change has a line.
+    """
 
     def __init__(self, *, is_confirmed: bool) -> None:
         self._is_confirmed = is_confirmed
@@ -39,10 +50,59 @@ class Terminal:
         self._began_s = time.monotonic()
 
     def progress(self, address: str, text: str) -> None:
-        if self._shown.get(address) != text:
-            self._shown[address] = text
-            line = plain(f"{address}: {text}" if address else text)
-            print(f"{time.monotonic() - self._began_s:5.1f}s {line}", file=sys.stderr, flush=True)
+        if board := active_board():
+            board.update(address, self._line(address, text))
+        else:
+            self.note(address, text)
+
+    def note(self, address: str, text: str) -> None:
+        if self._shown.get(address) == text:
+            return
+        self._shown[address] = text
+        if board := active_board():
+            board.print_above(self._line(address, text))
+        else:
+            print(self._line(address, text), file=sys.stderr, flush=True)
+
+    def end_progress(self, done: Collection[str]) -> None:
+        if board := active_board():
+            board.show({address: self._line(address, "done") for address in done if address in board.subjects})
+            board.settle()
+
+    @contextmanager
+    def build_log(self, address: str, text: str) -> Iterator[int | None]:
+        self.progress(address, text)
+        if not active_board():
+            yield None
+            return
+        with tempfile.TemporaryFile() as log:
+            follower = asyncio.create_task(self._follow(log.fileno(), address, text))
+            try:
+                yield log.fileno()
+            except SkepError:
+                self.progress(address, text)
+                log.seek(0)
+                sys.stderr.writelines(f"{_log_text(line)}\n" for line in log)
+                raise
+            finally:
+                follower.cancel()
+        self.end_progress(())
+
+    async def _follow(self, log: int, address: str, text: str) -> None:
+        """Keep the log's last line in the host's row, until cancelled."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            tail = os.pread(log, _TAIL_BYTES, max(os.fstat(log).st_size - _TAIL_BYTES, 0))
+            if lines := tail.strip().splitlines():
+                self.progress(address, f"{text}: {_log_text(lines[-1])}")
+
+    def _line(self, address: str, text: str) -> str:
+        line = plain(f"{address}: {text}" if address else text)
+        return f"{time.monotonic() - self._began_s:5.1f}s {line}"
+
+
+def _log_text(line: bytes) -> str:
+    return without_controls(line.decode(errors="replace").rstrip())
 
 
 @contextmanager

@@ -54,9 +54,13 @@ def local_path(folder: Path, location: str) -> Path:
 
 
 class Bake:
-    """The builds of one stack in the installation's `folder`. They share a file, since one may be another's context."""
+    """The builds of one stack in the installation's `folder`. They share a file, since one may be another's context.
 
-    def __init__(self, folder: Path, builds: Sequence[ServiceBuild]) -> None:
+    `log` is the file descriptor for the output of `run`. Without one, bake draws its own progress on stderr.
+    """
+
+    def __init__(self, folder: Path, builds: Sequence[ServiceBuild], log: int | None = None) -> None:
+        self._log = log
         self._folder = folder
         self._builds = builds
         secrets = {key: value for build in builds for key, value in build.secrets.items()}
@@ -81,18 +85,25 @@ class Bake:
         return (int(found[1]), int(found[2])) if found else _ASKS_FOR_FILES
 
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
-        """Build these services as these images, on the Engine at this socket. Bake prints its progress to stderr.
-
-        Raises RejectedError.
-        """
+        """Build these services as these images, on the Engine at this socket. Raises RejectedError."""
         targets = [service.replace(".", "_") for service in images]  # as bake names them
         options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
+        if self._log is not None:
+            options.append("--progress=plain")
         variables = await asyncio.to_thread(_engine_variables, engine)  # this loop serves the socket
         environment = {**self._environment(), **variables}
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
             process = await asyncio.create_subprocess_exec(
-                *_BAKE, *options, "--", *targets, stdin=subprocess.PIPE, stdout=2, cwd=empty, env=environment
+                *_BAKE,
+                *options,
+                "--",
+                *targets,
+                stdin=subprocess.PIPE,
+                stdout=self._log or 2,
+                stderr=self._log,
+                cwd=empty,
+                env=environment,
             )
             try:
                 await process.communicate(self.file(images))

@@ -216,8 +216,8 @@ class FolderBuilder:
         """The context, for messages. A URL may have a token."""
         return display_path(local_path(self._folder.path, build.context)) if is_path(build.context) else "its URL"
 
-    def _bake(self, stack: str) -> Bake:
-        return Bake(self._folder.path, [build for build in self._builds if build.stack == stack])
+    def _bake(self, stack: str, log: int | None = None) -> Bake:
+        return Bake(self._folder.path, [build for build in self._builds if build.stack == stack], log)
 
     # --- The builds
 
@@ -266,20 +266,18 @@ class FolderBuilder:
     async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:
         async with host.engine_socket() as engine:
             for stack, group in groupby((due.build for due in self._due), lambda build: build.stack):
-                self._console.progress(host.address, f"building stack {stack}")
-                await self._bake(stack).run(engine, {build.service: images[build.name] for build in group})
+                with self._console.build_log(host.address, f"building stack {stack}") as log:
+                    await self._bake(stack, log).run(engine, {build.service: images[build.name] for build in group})
 
     async def _settle(self, host: Host, due: _Due, new: BuildRecord, *, is_same: bool) -> BuildRecord:
         """Give a fresh image its final tag, and return its record. An image that `is_same` keeps the recorded tag."""
         build = due.build
         old = build.record
         if old is None or not (is_same or due.kept):
-            self._console.progress("", f"{build.name}: built as {new.tag}")
+            self._console.note("", f"{build.name}: built as {new.tag}")
             return new
         await host.rename_image(image_of(build.name, new.tag), build.image)
-        self._console.progress(
-            "", f"{build.name}: built as {old.tag} again" if due.kept else f"{build.name}: unchanged"
-        )
+        self._console.note("", f"{build.name}: built as {old.tag} again" if due.kept else f"{build.name}: unchanged")
         was_repeatable = old.commit and not old.dirty and old.keys == new.keys
         if due.kept:
             return old

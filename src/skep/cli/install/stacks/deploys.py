@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TypeVar
 
+from skep.cli.board import active_board
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
@@ -83,7 +84,8 @@ class _Deploys:
             changes = self.with_retries(lambda: self._server.apply(stacks, generations))
         for goal, effects in changes:
             lines = [] if self._server.options.is_rebuild else _untold(effects, self._told)
-            _print([f"{goal.key}: deploying generation {goal.generation}", *lines])
+            if lines or not active_board():
+                _print([f"{goal.key}: deploying generation {goal.generation}", *lines])
         return {goal.key.removeprefix("stack/"): goal for goal, _ in changes}
 
     def finish(self, stack: FolderStack, goal: Goal) -> None:
