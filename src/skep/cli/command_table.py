@@ -552,6 +552,7 @@ FOLDER_DEPLOYS = (
     switch("pull", "--pull", help="Also roll out the images whose tags have moved."),
     switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
     NO_BACKUP,
+    switch("verbose", "--verbose", help="Print each step and each build's log, also on a terminal."),
 )
 ENV_STACK = argument("stack", metavar="STACK", completes="stack")
 SECRET = argument("name", metavar="NAME", completes="secret")

@@ -6,6 +6,7 @@ from contextlib import closing
 from dataclasses import replace
 
 from skep import __version__
+from skep.cli.board import brief_progress
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.logins import ServerLogins
@@ -29,7 +30,9 @@ from skep.model.folder import MARKER_FILE
 from skep.planner.installation.survey import Consent
 
 
-def deploy(names: Sequence[str], dry_run: bool, confirmed: bool, overwrite: bool, pull: bool, **flags: bool) -> None:
+def deploy(
+    names: Sequence[str], dry_run: bool, confirmed: bool, overwrite: bool, pull: bool, verbose: bool, **flags: bool
+) -> None:
     """Build and deploy stacks of an installation's folder.
 
     Without a name, it takes all stacks. It shows a plan, and asks. Each service with `build:` is built, and is deployed
@@ -67,7 +70,13 @@ def deploy(names: Sequence[str], dry_run: bool, confirmed: bool, overwrite: bool
     wanted = wanted_by(folder, settings, __version__, build_id())
     deployer = Deployer(folder, wanted, connected, release, builder, terminal, lock_holder("deploy"))
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
-    with closing(release.logins), interruptible(), ending_with(release.domain_lines), asking_to_commit(folder, builder):
+    with (
+        brief_progress(verbose=verbose),
+        closing(release.logins),
+        interruptible(),
+        ending_with(release.domain_lines),
+        asking_to_commit(folder, builder),
+    ):
         has_changes = _run(deployer, Consent(overwrite=overwrite), is_dry=dry_run)
     say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from skep import __version__
+from skep.cli.board import brief_progress
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
@@ -58,6 +59,7 @@ def install(
     rollback_on_failure: bool,
     build: bool,
     pull: bool,
+    verbose: bool,
     **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
@@ -100,7 +102,13 @@ def install(
     leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
-    with closing(leader), interruptible(), ending_with(leader.domain_lines), asking_to_commit(folder, builder):
+    with (
+        brief_progress(verbose=verbose),
+        closing(leader),
+        interruptible(),
+        ending_with(leader.domain_lines),
+        asking_to_commit(folder, builder),
+    ):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
@@ -134,7 +142,7 @@ def _leader(
     folder = secrets.folder
     converted = converted_files(folder.path, stacks)
     begin_plan(folder, ignored_parts(folder, stacks), converted)
-    machines = Machines(folder.marker.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
+    machines = Machines(folder.marker.name, folder.machines(), terminal, adopt=allowed.adopt)
     handover = replace(
         _handover(secrets, settings, stacks, allowed), pulls=options.pull is not Pull.NO, converted=converted
     )
