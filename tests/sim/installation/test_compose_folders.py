@@ -59,6 +59,7 @@ def test_settings_take_one_line_and_never_become_an_empty_volume(laptop: Laptop)
     laptop.write("shop", web=MOUNTING, top=KEY)
     notes = [line.strip() for line in laptop.plan().splitlines() if "Note: ./" in line]
     assert notes == ["Note: ./data becomes configs, which are read-only"]
+    assert laptop.plan().count("becomes configs") == 1
     assert laptop.install() == DEPLOYED
     for file in files:
         file.unlink()

@@ -218,8 +218,8 @@ class _Replacer:
             Section(use.place, type="tmpfs", target=use.target, read_only=True, tmpfs=options)
         )
         if not use.mount.get("read_only"):
-            effect = f"{use.place.quote(use.path)} becomes configs, so writes to it fail"
-            self._report.warn(use.place, f"{effect}. If that is right, add `:ro`. {for_data}")
+            remedy = f"add `:ro` if the service only reads {use.place.quote(use.path)}"
+            self._report.warn(use.place, f"{remedy}. It is no volume, so writes to it fail. {for_data}")
 
     def _is_covered(self, use: _Use, name: str) -> bool:
         """Whether a file of the folder lies under another mount of the service, or in a path that is a volume."""

@@ -15,18 +15,18 @@ def warn_about_gaps(contents: StackContents, project: Section, report: Report) -
     unsaved = [service.name for service in contents.services if _unsaved_volumes(service)]
     if unsaved and contents.backup is None:
         names = shortened(", ".join(unsaved), QUOTED_MAX)
-        advice = "Add `backup: REPOSITORY` here, as in docs/data.md"
-        report.warn(project.at(EXTENSION), f"the data of {names} has no backup. {advice}")
+        advice = "add `backup: REPOSITORY` here, as in docs/data.md"
+        report.warn(project.at(EXTENSION), f"{advice}: the data of {names} has no backup")
     if bound := [service.name for service in contents.services if _writes_host_data(service)]:
         names = shortened(", ".join(bound), QUOTED_MAX)
-        advice = "For new data, write `./NAME` in place of the path, which becomes a volume"
-        report.warn(project.at(EXTENSION), f"no backup can have the absolute paths of {names}. {advice}")
+        advice = "for new data, write `./NAME` in place of the path, which becomes a volume"
+        report.warn(project.at(EXTENSION), f"{advice}: no backup can have the absolute paths of {names}")
     for service in contents.services:
         server = server_in(str(value_at(service.body, "TaskTemplate", "ContainerSpec", "Image")))
         if server and service.name in unsaved and not service.options.is_dumped:
             database = database_to_advise(service.body)
             keys = f"`x-skep: {{database: {database}}}`" if database else "`dump` and `load` in its `x-skep`"
-            message = f"a backup only copies the files of this database. For a dump while it runs, add {keys}"
+            message = f"add {keys} for a dump while it runs: a backup only copies the files of this database"
             report.warn(project.section("services").at(service.name), message)
 
 
