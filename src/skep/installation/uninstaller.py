@@ -121,7 +121,7 @@ class Uninstaller:
             except SkepError as error:
                 errors.append(str(error))
             else:
-                self.console.progress("", f"saved skep's state in {self.backup}. It holds secrets: do not commit it")
+                self.console.note("", f"saved skep's state in {self.backup}. It holds secrets: do not commit it")
                 return
         if errors:
             _refuse([*errors, "To go without a backup, add --no-backup"])

@@ -1,0 +1,127 @@
+"""The screen that an install's progress leaves on a real pseudo-terminal."""
+
+import os
+import re
+import sys
+from pathlib import Path
+from textwrap import dedent, indent
+
+import pytest
+
+from tests.cli.terminal import ENTER, Terminal
+
+PROGRAM = """
+import asyncio, pathlib, sys, time
+from skep.cli.board import brief_progress
+from skep.cli.install.terminal import Terminal
+from skep.cli.wait import ProgressLine, open_progress
+from skep.model.errors import SkepError
+
+console = Terminal(is_confirmed=False)
+try:
+    with brief_progress(verbose="--verbose" in sys.argv):
+{}
+except SkepError as error:
+    sys.exit(str(error))
+except KeyboardInterrupt:
+    sys.exit(130)
+"""
+
+BUILD = """
+    from skep.installation.builds.bake import Bake
+    from skep.specs.compose.builds import ServiceBuild
+    from skep.specs.compose.report import Place
+
+    async def build():
+        web = ServiceBuild("shop", "web", {"context": "."}, None, Place())
+        with console.build_log("a", "building") as log:
+            await Bake(pathlib.Path(), [web], log).run(pathlib.Path("no-engine"), {"web": "image"})
+
+    asyncio.run(build())
+"""
+
+
+def start(steps: str, width: int = 80, height: int = 24, shell: str = 'exec "$@"') -> Terminal:
+    program = PROGRAM.format(indent(dedent(steps), " " * 8))
+    return Terminal(["sh", "-c", shell, "sh", sys.executable, "-c", program], os.environ, width, height)
+
+
+def lines(terminal: Terminal) -> list[str]:
+    """The screen without the times."""
+    return [re.sub(r"^ *\d+\.\ds ", "", line) for line in terminal.text.rstrip().splitlines()]
+
+
+def test_each_host_has_one_line_below_the_question_and_the_warnings() -> None:
+    steps = """
+        console.show({}, ["Warning: early"])
+        console.progress("", "packing")
+        console.confirm()
+        console.progress("a", "uploading")
+        console.progress("b", "uploading")
+        console.note("a", "warning: late")
+        console.progress("a", "starting")
+        console.end_progress(["a", "b", "untouched"])
+        print("installed")
+    """
+    with start(steps) as terminal:
+        terminal.expect("[y/N]")
+        terminal.type(f"y{ENTER}")
+        assert terminal.exit_code() == 0
+        asked = ["Warning: early", "Go ahead? [y/N] y"]
+        assert lines(terminal) == [*asked, "a: warning: late", "a: done", "b: done", "installed"]
+
+
+def test_a_failure_leaves_all_output_and_the_whole_last_state() -> None:
+    steps = """
+        console.progress("a", "starting")
+        print("a warning")
+        with open_progress() as progress:
+            progress.show([ProgressLine("web", "0/1", "Starting", "")])
+            progress.show([ProgressLine("web", "0/1", "Failed", "exit code 3")])
+            raise SkepError("failed")
+    """
+    with start(steps, width=21) as terminal:
+        assert terminal.exit_code() == 1
+        assert lines(terminal) == ["a: starting", "a warning", "web  0/1 Failed: exit", " code 3", "failed"]
+
+
+def test_a_small_screen_has_the_latest_rows_until_ctrl_c() -> None:
+    steps = """
+        for host in "abcdef":
+            console.progress(host, "uploading the program")
+        console.progress("a", "starting")
+        time.sleep(600)
+    """
+    with start(steps, width=21, height=4) as terminal:
+        terminal.until(lambda: lines(terminal) == ["a: starting", "f: uploading…", "and 4 more"])
+        terminal.resize(80, 24)
+        terminal.type("\x03")
+        assert terminal.exit_code() == 130
+        assert lines(terminal) == ["a: starting", *(f"{host}: uploading the program" for host in "bcdef")]
+        assert terminal.is_restored
+
+
+@pytest.mark.parametrize("shell", ['"$@" --verbose', '"$@" | cat', '"$@" 2>&1 | cat', 'TERM=dumb "$@"'])
+def test_the_full_progress_has_a_line_for_each_step(shell: str) -> None:
+    with start("for text in 'one', 'two': console.progress('a', text)", shell=shell) as terminal:
+        assert terminal.exit_code() == 0
+        assert lines(terminal) == ["a: one", "a: two"]
+        assert b"\x1b" not in terminal.output
+
+
+@pytest.mark.parametrize(
+    ("code", "left"),
+    [(0, []), (1, ["a: building", "first", "second", "stack/shop: the build failed. Its output is above"])],
+)
+def test_only_a_failed_build_leaves_its_log(tmp_path: Path, code: int, left: list[str]) -> None:
+    docker = tmp_path / "docker"
+    answer = tmp_path / "answer"
+    os.mkfifo(answer)
+    bake = rf"echo first; printf '\033[2Jsecond\n' >&2; exit $(cat {answer})"
+    docker.write_text(f"#!/bin/sh\n[ $2 = version ] && exit\n{bake}\n")
+    docker.chmod(0o755)
+    with start(BUILD, shell=f'PATH={tmp_path}:$PATH exec "$@"') as terminal:
+        terminal.expect("a: building: second")
+        answer.write_text(str(code))
+        assert terminal.exit_code() == code
+        assert lines(terminal) == left
