@@ -54,6 +54,16 @@ def test_a_named_volume_does_not_give_way_to_configs(laptop: Laptop) -> None:
         laptop.install()
 
 
+def test_a_blocked_plan_has_its_warnings_but_no_notes(laptop: Laptop) -> None:
+    laptop.write("shop", web=MOUNTING, top=KEY)
+    laptop.install()
+    laptop.write("shop", web={**WEB, "volumes": ["./other:/data"], "ports": ["222:22"]}, top=KEY)
+    plan = laptop.plan()
+    assert "Blocked: " in plan
+    assert "has no backup" in plan
+    assert "Note: " not in plan
+
+
 def test_settings_take_one_line_and_never_become_an_empty_volume(laptop: Laptop) -> None:
     files = [add_file(laptop, name) for name in ("a", "b/c")]
     laptop.write("shop", web=MOUNTING, top=KEY)

@@ -1,7 +1,7 @@
 """Words the plan for a folder's stacks."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
@@ -9,7 +9,7 @@ from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, OlderServerError, StackServer
 from skep.cli.output import INDENT, plain, remark_line
-from skep.model.remarks import Remark, as_notes
+from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
@@ -72,15 +72,19 @@ def plan_stacks(
     for name in _in_order(found.needs):
         stack = found.due[name]
         action = _ACTIONS[found.verdicts[name]] + found.overridden(name)
+        remarks = _folder_remarks(stack, found.specs)
         try:
             plan = server.plan(name, [found.due[other] for other in sorted(found.needs[name])])
         except CommandError as error:
             changes = _obstacles(error)
             obstacles.append(f"stack/{name}: {plain(str(error))}")
         else:
+            if plan.is_blocked:
+                action = "blocked, and will not be deployed"
+                plan = replace(plan, remarks=_without_notes(plan.remarks))
+                remarks = _without_notes(remarks)
             changes = _changes(stack, plan, options)
-            action = "blocked, and will not be deployed" if plan.is_blocked else action
-        untold = (line for line in _lines(_folder_remarks(stack, found.specs)) if line not in changes)
+        untold = (line for line in _lines(remarks) if line not in changes)
         lines += [f"stack/{name}: {action}", *changes, *untold]
     return StacksPlan(
         [*lines, *found.abandoned(), *found.notes()],
@@ -161,6 +165,11 @@ def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec]) -> list[Rema
         *lan_notes(stack.spec.contents.services),
         *port_remarks(stack.spec),
     ]
+
+
+def _without_notes(remarks: Iterable[Remark]) -> list[Remark]:
+    """The remarks for a blocked stack. Notes would describe a deploy that does not happen."""
+    return [remark for remark in remarks if remark.severity is not Severity.NOTE]
 
 
 def _lines(remarks: Iterable[Remark]) -> list[str]:
