@@ -162,8 +162,8 @@ class FolderBuilder:
             yield f"Warning: {build.name}: no commit has this source, so skep cannot repeat the build without a backup"
         elif due.origin.ignored:
             yield (
-                f"Warning: {build.name}: a fresh checkout cannot repeat the build, which takes files that git ignores: "
-                f"{listing([*due.origin.ignored])}. Commit them, or list them in .dockerignore"
+                f"Warning: {build.name}: commit, or list in .dockerignore, the files that git ignores: "
+                f"{listing([*due.origin.ignored])}. The build takes them, so a fresh checkout cannot repeat it"
             )
 
     def _lost(self, build: ServiceBuild, record: BuildRecord) -> str:

@@ -23,4 +23,4 @@ def leak_warnings(folder: Path, build: ServiceBuild) -> list[str]:
         place = folder.relative_to(context.resolve())
         if any(copied.has((place / name).as_posix()) for name in (MACHINES_FILE, SECRETS)):
             leaks.append(f"the installation's folder ({place})")
-    return [f"the image gets {leak}, which every host can then read. Add it to {copied.ignore_file}" for leak in leaks]
+    return [f"add {leak} to {copied.ignore_file}, or the image gets it, and every host can read it" for leak in leaks]

@@ -31,8 +31,8 @@ _TEXTS = {
 
 _REBUILT = ("If that Swarm still runs, do this in a copy of the folder, and do not commit its installation.json.",)
 _FOUNDED = (
-    "Warning: no data is restored, and a repository that is not found is created empty. To bring the data back, use "
-    "--restore in place of --new-swarm.",
+    "Warning: to bring the data back, use --restore in place of --new-swarm. Otherwise no data is restored, and a "
+    "repository that is not found is created empty.",
     "If that Swarm still runs, first give this folder other repositories, or restores will mix their backups.",
 )
 
@@ -154,8 +154,8 @@ def _firewall_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[s
     wanted = survey.wanted
     if wanted.firewall.is_on and wanted.created_groups and not wanted.firewall.allowed:
         yield (
-            f"Warning: the firewall keeps new machines of {', '.join(wanted.created_groups)} out of the Swarm. Add "
-            "their subnet to `firewall_allow` in skep.toml."
+            "Warning: add the machines' subnet to `firewall_allow` in skep.toml. Otherwise the firewall keeps new "
+            f"machines of {', '.join(wanted.created_groups)} out of the Swarm."
         )
     absent = [address for address in survey.silent if address in wanted.listed]
     if absent and plan.hosts_of(Act.OPEN_PORTS, Act.ADMIT, Act.TIGHTEN):
@@ -167,9 +167,9 @@ def _source_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str
         yield "Managers get the installation's age key. It opens all secrets of the folder, also in its git history."
         yield f"Whoever can push to the branch {source.branch} of {source.url} has root on all hosts."
         if source.url.startswith("http://"):
-            yield "Warning: with http://, anyone on the network path can read the login and get root. Use HTTPS or SSH."
+            yield "Warning: use HTTPS or SSH. With http://, anyone on the network path can read the login and get root."
     if plan.hosts_of(Act.REMOVE_SOURCE):
-        yield "Warning: without [source], this folder is deployed. That undoes each commit that it lacks: pull first."
+        yield "Warning: pull first. Without [source], this folder is deployed. That undoes each commit that it lacks."
         for address in (address for address in survey.wanted.managers if address in survey.skipped):
             yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
 
