@@ -1,4 +1,4 @@
-"""skep keeps Docker Swarms at their desired state, from bare machines to running containers."""
+"""skep turns your own hosts and Compose files into a self-healing Docker Swarm, with HTTPS, backups and alerts."""
 
 import sys
 

@@ -74,6 +74,9 @@ def _command(row: Command) -> Iterator[str]:
     usage = filter(None, command.collect_usage_pieces(click.Context(command)))
     yield f"##{'#' * len(row.path)} skep {row.name}"
     yield f"`skep {row.name} {' '.join(usage)}`"
+    if row.short_for:
+        yield f"{summary(command)} Takes the options of {_link(row.short_for)}."
+        return
     for paragraph in cleandoc(command.help or "").split("\n\n"):  # Python strips the indentation only from 3.13 on
         verbatim = cleandoc(re.sub(r"^\x08(\nExamples?:)?", "", paragraph))
         yield f"```sh\n{verbatim}\n```" if paragraph.startswith("\b") else _prose(paragraph)

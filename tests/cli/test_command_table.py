@@ -9,6 +9,8 @@ import pytest
 from skep.cli import parser
 from skep.cli.command_table import COMMANDS, CONNECTION, SECTIONS
 from skep.cli.parameters import Command
+from skep.settings import SETTINGS
+from tests.cli.shell import run_skep
 
 CLIENT_OPTIONS = {one.name for one in CONNECTION}
 REPLACEABLE = {"wait": ["web"], "init": ["prod", "admin@192.0.2.11"]}
@@ -73,8 +75,23 @@ def test_words_for_the_parts_of_a_line_are_unique() -> None:
 
 def _listed(path: list[str], capsys: pytest.CaptureFixture[str]) -> list[str]:
     with pytest.raises(click.exceptions.Exit):
-        parser.read([*path, "--help"])
+        parser.read([*path, "--help" if path else "--help-all"])
     return re.findall(r"^  (\w\S*)  ", capsys.readouterr().out, re.MULTILINE)
+
+
+def test_the_short_help_names_every_command_in_40_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    shown = run_skep("--help").out
+    assert len(shown.splitlines()) <= 40
+    assert {row.path[0] for row in COMMANDS} <= set(re.findall(r"[\w-]+", shown))
+
+
+@pytest.mark.parametrize("command", ["backup", "restore", "down", "store copy", "config check"])
+def test_most_settings_appear_only_with_help_all(command: str) -> None:
+    flags = {setting.flag for setting in SETTINGS}
+    options = run_skep(*command.split(), "--help").out.partition("Options:")[2]
+    assert flags & set(options.split()) == {"--config", "--state-dir", "--store"}
+    assert flags <= set(run_skep(*command.split(), "--help-all").out.split())
 
 
 def test_help_begins_with_the_first_steps(capsys: pytest.CaptureFixture[str]) -> None:

@@ -26,7 +26,12 @@ def test_the_reference_is_current() -> None:
 
 def test_the_reference_has_every_command_with_its_options() -> None:
     sections = dict(text.split("\n", 1) for text in reference.page().split("# skep ")[1:])
-    flags = [(row.name, one.opts[0]) for row in COMMANDS for one in row.parameters if one.opts[0].startswith("-")]
+    flags = [
+        (row.short_for or row.name, one.opts[0])
+        for row in COMMANDS
+        for one in row.parameters
+        if one.opts[0].startswith("-")
+    ]
     assert [(name, flag) for name, flag in flags if f"`{flag}" not in sections[name]] == []
     assert {row.name for row in COMMANDS} | {*", ".join(reference.GUIDES.values()).split(", ")} <= sections.keys()
 

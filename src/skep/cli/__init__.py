@@ -4,6 +4,7 @@ Read `command_table.py` first: it has a row for each command, with its options a
 runs it. `main.py` has `parser.py` read the arguments by that table, calls the function, and sets the exit code. A
 command's module is imported only when it is needed, so an ordinary command loads no server code.
 
+- Reading the line: `hints.py` answers the commands of other tools, and `service_names.py` reads `STACK SERVICE`.
 - Reaching a server: `find_server.py` chooses a `Client` (`client.py`) for a unix socket, for TLS (`tls_client.py`) or
   for ssh (`ssh_client.py`, `relay.py`). `server_list.py` fails over between several servers.
 - Sending files: `spec_files.py` reads specs, and `stack_reader.py` reads Compose files.

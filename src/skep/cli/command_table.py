@@ -867,7 +867,13 @@ TASKS = {
     ),
     "Other": ("version", "completion"),
 }
-"""The headings of `skep --help` and of the reference. The first word of every command is under exactly one."""
+"""The headings of `skep --help-all` and of the reference. The first word of every command is under exactly one."""
+
+DAILY = ("status", "deploy", "ps", "logs", "exec", "run", "env", "restart", "rollback", "open", "stack", "install")
+"""The commands that `skep --help` describes. It must fit 40 lines."""
+
+STARTS_A_SERVER = ("serve", "systemd-unit")
+"""The commands that use all of the server's settings. The others that accept them work on its state."""
 
 STACK_TASKS = {
     "Deploy": ("deploy", "render", "history", "rollback", "retry", "pause", "resume"),

@@ -10,10 +10,11 @@ from typing import Any
 import click
 
 from skep.cli import parser
-from skep.cli.command_table import CONNECTION
+from skep.cli.command_table import CONNECTION, STARTS_A_SERVER
 from skep.cli.completion import COMPLETION_VARIABLE
 from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
+from skep.cli.hints import file_hint
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
 from skep.cli.service_names import resolve_service
@@ -26,7 +27,6 @@ BROKEN_PIPE = 141
 INTERNAL = 70
 
 RUN_THERE = "For another host, log in and run it there."
-STARTS_A_SERVER = ("serve", "systemd-unit")
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -112,6 +112,8 @@ def _call(command: Command, values: dict[str, Any], arguments: list[str]) -> int
     if FOLDER_FLAG.path is not None:
         selected_marker()  # a wrong -C is an error, also for a command that would not look at it
     if not command.client:
+        if hint := file_hint(command.path, values.get("file", "")):
+            CommandError(f"note: {hint}").show()
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
     options = {option.name: values[option.name] for option in CONNECTION}

@@ -6,9 +6,10 @@ import click
 from click.shell_completion import CompletionItem
 
 import skep
-from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, STACK_TASKS, TASKS
+from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, DAILY, SECTIONS, STACK_TASKS, STARTS_A_SERVER, TASKS
 from skep.cli.completion import complete_names
 from skep.cli.folder_option import folder_option
+from skep.cli.hints import COMMAND_HINTS, option_hint
 from skep.cli.parameters import Command
 
 HELP_WORDS = {
@@ -18,34 +19,8 @@ HELP_WORDS = {
 }
 """The values of the placeholders in the help of the commands that several kinds share."""
 
-_DRAIN = "To move all replicas off a node and keep new ones away, run `skep drain NODE`."
-_ACTIVATE = "To let a node take replicas again, run `skep activate NODE`."
-_REPLICAS = "To list the replicas of a workload, run `skep workload describe NAME`."
-_DESCRIBE = "Run `skep workload describe NAME`, `skep group describe ID` or `skep cluster describe NAME`."
-
-COMMAND_HINTS = {
-    "cordon": _DRAIN,
-    "uncordon": _ACTIVATE,
-    "service": "skep manages services as workloads. To list them, run `skep workload ls`.",
-    "get": "Run `skep status`, `skep workload ls`, `skep group ls` or `skep node ls`.",
-    "describe": _DESCRIBE,
-    "node drain": _DRAIN,
-    "node activate": _ACTIVATE,
-    "node update": "To change a node's availability, run `skep drain NODE` or `skep activate NODE`.",
-    "secret create": "To create a secret in an installation, run `skep secret set NAME`.",
-    "stack config": "Run `skep stack render -c FILE NAME`. Its output includes the values of secrets.",
-    "workload exec": "To run a command in a replica, run `skep exec NAME`.",
-    "workload ps": _REPLICAS,
-    "workload delete": "To delete a workload, run `skep workload rm NAME`.",
-    "stack delete": "To delete a stack, run `skep stack rm NAME`.",
-    "compose": "To deploy a Compose file, run `skep stack deploy -c FILE NAME`.",
-    "port-forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
-    "stack forward": "To reach a service's port, run `skep forward STACK SERVICE PORT`.",
-    "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",
-    "stack scale": "To scale a service until the next deploy, run `skep workload scale STACK_SERVICE COUNT`.",
-    "stack plan": "To preview a deploy, run `skep stack deploy --dry-run -c FILE NAME`.",
-}
-"""What to run instead of the commands that users know from docker and kubectl."""
+SHOWS_ALL = "skep.help_all"
+"""The key in a context's `meta` that --help-all sets."""
 
 Read = tuple[Command, dict[str, Any]]
 
@@ -76,13 +51,14 @@ def summary(command: click.Command) -> str:
     return (command.help or "").partition("\n")[0]
 
 
-def _stack_option_hint(command: str, option: str) -> str:
-    """The replacement for an option that users know from docker or docker compose, if any."""
-    if option in {"-f", "--file"} and command in {"deploy", "render"}:
-        return "Name the stack file with -c."
-    if option in {"-f", "--filter"} and command in {"ps", "services"}:
-        return f"To select services, run `skep stack {command} NAME SERVICE…`."
-    return "For scripts, use -o json." if option == "--format" else ""
+def _help_all_option(text: str) -> click.Option:
+    def show(context: click.Context, _: click.Parameter, is_given: bool) -> None:
+        if is_given and not context.resilient_parsing:
+            context.meta[SHOWS_ALL] = True
+            click.echo(context.get_help())
+            context.exit()
+
+    return click.Option(["--help-all"], is_flag=True, is_eager=True, expose_value=False, callback=show, help=text)
 
 
 class TableCommand(click.Command):
@@ -106,7 +82,9 @@ class TableCommand(click.Command):
             return super().get_params(ctx)
         from skep.cli.settings_flags import flags  # noqa: PLC0415 - the server's settings
 
-        return [*flags(), *super().get_params(ctx)]
+        shows_all = SHOWS_ALL in ctx.meta or ctx.resilient_parsing or self.row.name in STARTS_A_SERVER
+        help_all = _help_all_option("Show this message with all of the server's settings.")
+        return [*flags(shows_all=shows_all), *super().get_params(ctx), help_all]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the words after `--`, which Click would treat as positional arguments."""
@@ -114,8 +92,7 @@ class TableCommand(click.Command):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            path = self.row.full_path
-            if path[0] == "stack" and (hint := _stack_option_hint(path[1], error.option_name)):
+            if hint := option_hint(self.row.full_path, error.option_name):
                 ctx.fail(f"{error.message} {hint}")
             raise
         except click.MissingParameter as error:
@@ -224,27 +201,43 @@ class TableGroup(click.Group):
                 return super().resolve_command(ctx, ["ls", *args])
             if hint := COMMAND_HINTS.get(" ".join((*self._path, error.command_name))):
                 ctx.fail(f"{error.message} {hint}")
+            if not self._path and any(row.path == ("stack", error.command_name) for row in COMMANDS):
+                ctx.fail(f"{error.message} For a stack, run `skep stack {error.command_name}`.")
             names = [name for name in self._rows if name != "down"]  # too destructive to suggest
             raise click.NoSuchCommand(error.command_name, possibilities=names, ctx=ctx) from error
 
 
+class RootGroup(TableGroup):
+    """`skep` itself, whose help fits one screen."""
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Describe the daily commands and only name the others, unless --help-all was given."""
+        if SHOWS_ALL in ctx.meta:
+            super().format_commands(ctx, formatter)
+            return
+        with formatter.section("Daily commands"):
+            formatter.write_dl([(name, summary(self._command(name))) for name in DAILY])
+        with formatter.section("Other commands"):
+            formatter.write_text(", ".join(sorted(self._rows.keys() - DAILY)))
+
+
 @click.version_option(skep.__version__, message="%(prog)s %(version)s")
 def _cli() -> None:
-    """Keep Docker Swarms at their desired state, from bare machines to running containers.
+    """Turn your own hosts and Compose files into a self-healing Docker Swarm, with HTTPS, backups and alerts.
 
     \b
     Examples:
       skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
       skep install prod
-      skep status  # in the folder prod
+      skep deploy shop  # in the folder prod
 
     `skep COMMAND --help` shows the options and examples of a command.
     """
 
 
 cli = click.command(
-    cls=TableGroup,
+    cls=RootGroup,
     path=(),
-    params=[folder_option()],
+    params=[folder_option(), _help_all_option("Describe every command.")],
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )(_cli)

@@ -11,11 +11,20 @@ from skep.settings import SETTINGS, Setting, Settings, load
 Flag = str | tuple[str, ...] | None
 """The value of a settings flag. None or empty if it was not passed."""
 
+LOCATE_STATE = ("config", "state_dir", "store")
+"""The settings that say where the state is."""
 
-def flags() -> list[click.Parameter]:
-    """One Click option for each setting."""
+
+def flags(*, shows_all: bool) -> list[click.Parameter]:
+    """One Click option for each setting. Without `shows_all`, the help has only those that locate the state."""
     return [
-        click.Option([row.flag, row.name], help=_help(row), metavar=_metavar(row), multiple=row.repeated)
+        click.Option(
+            [row.flag, row.name],
+            help=_help(row),
+            metavar=_metavar(row),
+            multiple=row.repeated,
+            hidden=not (shows_all or row.name in LOCATE_STATE),
+        )
         for row in SETTINGS
     ]
 
