@@ -1,13 +1,16 @@
-"""What people wait for at the laptop: `skep status` and `skep install`, against Docker's client over SSH.
+"""What people wait for at the laptop: `skep deploy`, `install` and `status`, against Docker's client over SSH.
 
 Run with `.venv/bin/python -m bench.laptop [ROUNDS]`. Three managers run two copies of a stack with three services: one
 from the folder, and one from `docker stack deploy`. The sides take turns, and the first turn is not counted.
 
 - Status: `skep status` in the folder, against `docker -H ssh://… service ls`, each to its exit. There are four turns in
   each round. A pause before each makes skep's server observe all objects anew.
-- Release: a variable of one service changes. The time runs from the start of `skep install --yes`, or of
-  `docker -H ssh://… stack deploy`, until the new container answers over HTTP. Docker gets `--resolve-image=changed`,
-  since skep looks up no unchanged tag either. The next turn waits for the command, and for Swarm to end the update.
+- Release: a variable of one service changes. The time runs from the start of `skep deploy shop --yes`, of
+  `skep install --yes`, or of `docker -H ssh://… stack deploy`, until the new container answers over HTTP. Docker gets
+  `--resolve-image=changed`, since skep looks up no unchanged tag either. The next turn waits for the command, and for
+  Swarm to end the update.
+
+`--tasks 1` times only `skep deploy`, and `--tasks 2` also `skep install`.
 
 Both sides log in to the first manager as the same user, who is in the group `docker`. The user's ssh configuration is
 empty, so no command finds a connection open. skep's modules are compiled, as after `pip install`. The time to enter the
@@ -33,6 +36,8 @@ from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.installation.program import PACKAGE
 
 ROUNDS = 5
+TASKS = ("deploy", "install", "status")
+RELEASES = {"deploy": ("skep", "deploy", "shop", "--yes"), "install": ("skep", "install", "--yes")}
 STATUS_TURNS = 4
 STATUS_RATIO_MAX = 2.0
 RELEASE_RATIO_MAX = 1.3
@@ -104,31 +109,38 @@ def medians(turns: int, *sides: Callable[[], float]) -> list[float]:
     return [statistics.median(times_s) for times_s in zip(*counted, strict=True)]
 
 
-def compare(computer: Laptop, rounds: int) -> Sequence[Row]:
-    """Time both tasks on an installed site. The first turn of the releases creates the stacks."""
-    deploy = docker(computer, "stack", "deploy", "--detach", "--resolve-image=changed", "-c", "../hand.yaml", "hand")
-    install_s, deploy_s = medians(
+def compare_releases(computer: Laptop, rounds: int, tasks: Sequence[str], entry_s: float) -> list[Row]:
+    """Time these commands of skep, and Docker's. The first turn creates the stacks."""
+    by_hand = docker(computer, "stack", "deploy", "--detach", "--resolve-image=changed", "-c", "../hand.yaml", "hand")
+    *own_s, docker_s = medians(
         rounds,
-        partial(time_to_answer, computer, "stacks/shop/compose.yaml", SKEP_PORT, "skep", "install", "--yes"),
-        partial(time_to_answer, computer, "../hand.yaml", HAND_PORT, *deploy),
-    )
-    status_s, list_s, entry_s = medians(
-        rounds * STATUS_TURNS,
-        partial(time_to_exit, computer, "skep", "status"),
-        partial(time_to_exit, computer, *docker(computer, "service", "ls")),
-        partial(timed, partial(run, computer, "true")),
+        *(partial(time_to_answer, computer, "stacks/shop/compose.yaml", SKEP_PORT, *RELEASES[task]) for task in tasks),
+        partial(time_to_answer, computer, "../hand.yaml", HAND_PORT, *by_hand),
     )
     return [
-        Row("status, against service ls", "s", status_s - entry_s, list_s - entry_s, STATUS_RATIO_MAX),
-        Row("install, against stack deploy", "s", install_s - entry_s, deploy_s - entry_s, RELEASE_RATIO_MAX),
+        Row(f"{task}, against stack deploy", "s", time_s - entry_s, docker_s - entry_s, RELEASE_RATIO_MAX)
+        for task, time_s in zip(tasks, own_s, strict=True)
     ]
 
 
-def measure(computer: Laptop, rounds: int) -> Sequence[Row]:
-    """The two sides take turns."""
+def compare_status(computer: Laptop, rounds: int, entry_s: float) -> Row:
+    """Time both listings of the stacks that the releases have left."""
+    status_s, list_s = medians(
+        rounds * STATUS_TURNS,
+        partial(time_to_exit, computer, "skep", "status"),
+        partial(time_to_exit, computer, *docker(computer, "service", "ls")),
+    )
+    return Row("status, against service ls", "s", status_s - entry_s, list_s - entry_s, STATUS_RATIO_MAX)
+
+
+def measure(computer: Laptop, rounds: int, tasks: int) -> Sequence[Row]:
+    """Time the first `tasks` of TASKS. The sides take turns."""
     set_up(computer)
-    return compare(computer, rounds)
+    chosen = TASKS[:tasks]
+    [entry_s] = medians(rounds * STATUS_TURNS, partial(timed, partial(run, computer, "true")))
+    rows = compare_releases(computer, rounds, [task for task in chosen if task in RELEASES], entry_s)
+    return [*rows, compare_status(computer, rounds, entry_s)] if "status" in chosen else rows
 
 
 if __name__ == "__main__":
-    sys.exit(site.main(__doc__, measure, ROUNDS))
+    sys.exit(site.main(__doc__, measure, ROUNDS, tasks=len(TASKS)))

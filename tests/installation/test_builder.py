@@ -110,7 +110,7 @@ async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:
 async def test_only_a_source_that_is_seen_unchanged_is_up_to_date(project: Project) -> None:
     await project.install()
     assert project.last_line == "No changes: prod is up to date."
-    outdated = "No changes: the changed source of shop/web is not built. To build it, run `skep install --build`."
+    outdated = "No changes: the changed source of shop/web is not built. To build it, run `skep deploy`."
     write(project.dockerfile, "two")
     await project.install()
     assert project.last_line == outdated

@@ -8,7 +8,7 @@ import pytest
 
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.firewall import FirewallTable, HostFirewall, merged
-from skep.model.installation import Database, ManagerKey, Membership, Stamp, SwarmState
+from skep.model.installation import Database, HostState, ManagerKey, Membership, Stamp, SwarmState
 from tests.engines.host_systems import BARE_SYSTEMD
 from tests.installation.host_beds import EXITING, FIRST, INVALID, KEYED, SECOND, SHARED, FakeBed, RealBed, real_bed
 
@@ -47,6 +47,8 @@ async def test_a_bare_host_is_locked_gets_keys_and_loses_them(bed: Bed) -> None:
     assert not host.has_lock()
     async with host.lock("ann again"):
         assert (await host.examine()).stamp == STAMP
+        brief = HostState(replace(bare.login, host_keys=()), architecture=bare.architecture, stamp=STAMP)
+        assert await host.examine_briefly() == brief
         await log_in_as_a_server(bed)
         await host.remove()
         await host.remove()

@@ -71,7 +71,7 @@ def load_stack(
             defaults=_defaults(files[0], home),
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
-        if unbuilt := unbuilt_faults(stack.builds, "or `skep install`"):
+        if unbuilt := unbuilt_faults(stack.builds, "or `skep deploy`"):
             raise InvalidError(unbuilt)
     except OSError as error:
         raise CommandError(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error

@@ -12,6 +12,7 @@ Read `installer.py` first. It locks and examines the hosts (`visit.py`), has `pl
 asks the user, and carries the steps out (`steps.py`). The steps change servers and SSH keys through `hosts/`, and
 leave the Swarm and the stacks to the leading server. `surroundings.py` has the interfaces to the hosts, that server
 and the user. `uninstaller.py` and `recovery.py` begin with the same visit. `firewall.py` has the firewall's steps.
+`deployer.py` runs `skep deploy`, which shares the lock and the serial (`serial.py`), and takes no other step on a host.
 
 An install keeps no journal. It plans from what it finds on the hosts, and each operation can be repeated, so a killed
 run needs no recovery. A lock on each host keeps a second install away. Each host also has a *stamp* with the serial of

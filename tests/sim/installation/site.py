@@ -109,12 +109,14 @@ class Site:
         self.points, self.kill_at, self.output = [], kill_at, ""
         self.is_rebuild = False
         self.network.changes.clear()
-        files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
-        settings = FolderSettings("prod", {}, {}, self.settings, files, self.source, firewall=self.firewall)
         outside = Surroundings(
             self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder, self.workloads
         )
-        return run(Installer(self.folder, settings, outside, Consent(**consent), is_dry=is_dry).run)
+        return run(Installer(self.folder, self.folder_settings(), outside, Consent(**consent), is_dry=is_dry).run)
+
+    def folder_settings(self) -> FolderSettings:
+        files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
+        return FolderSettings("prod", {}, {}, self.settings, files, self.source, firewall=self.firewall)
 
     def fetch(self, platform: object) -> Path:
         return Path("archive")

@@ -68,7 +68,7 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
     record_build(laptop, "good")
     laptop.install()
     fail_and_roll_back(laptop, record_build(laptop, "bad"))
-    assert "After a change of its source, run `skep install --build`" in laptop.plan()
+    assert "After a change of its source, run `skep deploy shop`" in laptop.plan()
     laptop.write("shop", web={"build": ".", "user": "1"})
     laptop.write("wiki")
     assert "brings back build shop/web:bad" in laptop.plan()
@@ -77,7 +77,7 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
     changed = StackOptions(is_outdated=lambda _: True)
     assert "will not be deployed" in str(plan_stacks(laptop, laptop.read(), changed).lines)
     laptop.steps = []
-    with pytest.raises(CommandError, match=r"generation 2.*`skep install --build`.*run `skep stack deploy"):
+    with pytest.raises(CommandError, match=r"generation 2.*`skep deploy shop`.*run `skep stack deploy"):
         deliver_stacks(laptop, laptop.read(), changed)
     assert laptop.steps == ["deploy shop", "deploy wiki", "ready wiki"]
     assert laptop.image() == "web:good"

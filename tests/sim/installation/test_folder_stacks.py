@@ -186,7 +186,7 @@ def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Lapto
             laptop.release(2)
         assert laptop.steps == ["deploy shop"]
     laptop.roll_back()
-    with pytest.raises(CommandError, match="no install has seen the folder's version succeed"):
+    with pytest.raises(CommandError, match="the folder's version was never seen to succeed"):
         laptop.install()
     assert (laptop.steps, laptop.image()) == ([], "web:1")
     assert (laptop.release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")

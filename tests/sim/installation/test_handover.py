@@ -330,7 +330,7 @@ def test_an_abandoned_deploy_is_not_up_to_date(team: Team) -> None:
     team.admin.post("/v1/stacks/shop/rollback", {})
     team.wait()
     preview = team.preview()
-    assert "no install has seen the folder's version succeed" in preview.sections["Stacks"][0]
+    assert "the folder's version was never seen to succeed" in preview.sections["Stacks"][0]
     assert (preview.content_differs, preview.sections["Unfinished"], preview.is_settled) == (False, [], False)
 
 

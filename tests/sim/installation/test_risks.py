@@ -165,7 +165,7 @@ def test_a_rebuild_and_a_rollback_are_never_blocked(roads: Roads) -> None:
     assert roads.site.images() == {"web": "postgres:17"}
     roads.command("rollback")
     assert roads.site.images() == {"web": "postgres:16"}
-    assert "skep stack deploy" not in roads.laptop.plan()
+    assert not re.search("skep (stack )?deploy", roads.laptop.plan())
 
 
 def test_a_rollback_to_the_folders_release_does_not_blame_the_folder(roads: Roads) -> None:

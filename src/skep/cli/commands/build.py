@@ -27,7 +27,7 @@ def build(stack: str | None) -> None:
     """Build the services that have `build:`, and copy their images to every node.
 
     This is for sites that deploy from git: commit builds.json afterwards, and push. It deploys nothing. Elsewhere,
-    `skep install --build` builds and deploys. It needs `docker buildx` here, and builds on one of the hosts.
+    `skep deploy` builds and deploys. It needs `docker buildx` here, and builds on one of the hosts.
 
     An unchanged image keeps its tag. So does a build that no host has any more, if its commit is checked out.
 
@@ -48,7 +48,7 @@ def build(stack: str | None) -> None:
         with closing(installed_servers(manager_logins(folder.path, folder.marker))) as client:
             client.on_stale = reject_stale
             copy_builds(client, folder.marker.name, _chosen(read(), stack))
-    say(f"Nothing was deployed. {'A push' if settings.source else '`skep install`'} deploys a new build.")
+    say(f"Nothing was deployed. {'A push' if settings.source else '`skep deploy`'} deploys a new build.")
 
 
 def _chosen(stacks: Sequence[FolderStack], name: str | None) -> list[ServiceBuild]:

@@ -98,7 +98,7 @@ def install(
     rebuilder = _rebuilder(settings, stacks, terminal, empty, at_s, any_version, images) if allowed.restore else None
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
-    options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build)
+    options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build, has_source=bool(settings.source))
     leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
@@ -252,7 +252,7 @@ def _result(name: str, handover: Handover, builds: Mapping[str, Freshness], *, h
     """The last line of an install. `builds` are those that it has not built again."""
     if has_changes:
         return DRY_RUN if is_dry else f"{name} is installed."
-    advice = "To build it, run `skep install --build`."
+    advice = f"To build it, run `skep {'build' if handover.options else 'deploy'}`."
     if outdated := [build for build, freshness in builds.items() if freshness.is_outdated]:
         return f"No changes: the changed source of {', '.join(outdated)} is not built. {advice}"
     if unknown := [build for build, freshness in builds.items() if freshness is Freshness.UNKNOWN]:

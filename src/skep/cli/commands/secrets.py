@@ -21,7 +21,7 @@ def set_secret(name: str, extra: tuple[str, ...], replace: bool, raw: bool) -> N
 
     A single line of text loses its line end and byte order mark, so `echo` adds nothing to a password.
     Other values are stored exactly.
-    The hosts get the value with the next `skep install`. With a [source], push a stack's secret instead.
+    A stack gets the value with the next `skep deploy` or push, and skep.toml with the next `skep install`.
 
     \b
     Examples:
@@ -81,7 +81,7 @@ def encrypt_env(stack: str, replace: bool) -> None:
     plain = display_path(folder.stacks_path / stack / ENV_FILE)
     say(f"Wrote {display_path(secrets.path(stack + ENV_SECRET))}, and removed {plain}. Commit both changes together.")
     if kept:
-        say(f"The previous file is {display_path(kept)}. The next install or push deploys the changed values.")
+        say(f"The previous file is {display_path(kept)}. `skep deploy` or a push deploys the changed values.")
     else:
         say(*_first_encryption_lines(secrets, stack))
     say(history_advice(folder.stacks_path / stack / ENV_FILE))

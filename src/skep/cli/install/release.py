@@ -19,7 +19,7 @@ from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from skep.cli.install.stacks.server import StackServer
-from skep.cli.output import say
+from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.cli.wait import Goal, wait_for
 from skep.installation.folder import Folder
@@ -72,7 +72,9 @@ class ApiRelease:
         self._with_retries(self._require_repositories)
         warnings = self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds_of(self.chosen)))
         self._plan = plan_stacks(self._client, self.stacks, self.options)
-        return Preview({"Stacks": [*self._plan.lines, *warnings]}, content_differs=self._plan.has_work)
+        unread = sorted({*self.options.skipped} - {stack.spec.name for stack in self.stacks})
+        notes = (f"stack/{plain(name)}: skipped. It has errors, so its volumes count as unchanged" for name in unread)
+        return Preview({"Stacks": [*self._plan.lines, *notes, *warnings]}, content_differs=self._plan.has_work)
 
     def _require_installed(self) -> None:
         """Raise CommandError if the servers follow a source, or lack the folder's defaults."""

@@ -39,10 +39,10 @@ def failed_image_risks(spec: StackSpec, before: SpecDocument | None, outdated: C
             yield Risk(
                 RiskKind.OUTDATED_FAILED_BUILD,
                 f"the last release of {readable(image)} failed in generation {generation}, and its source has changed "
-                "since. Run `skep install --build`",
+                f"since. Run `skep deploy {spec.name}`",
             )
         else:
-            advice = "run `skep install --build` with a corrected source" if is_build(image) else "name another one"
+            advice = f"run `skep deploy {spec.name}` with a fixed source" if is_build(image) else "name another one"
             yield Risk(
                 RiskKind.FAILED_IMAGE,
                 f"{service} may fail again, because this deploy brings back {readable(image)}, whose last release "

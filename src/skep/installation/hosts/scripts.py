@@ -144,7 +144,7 @@ exit $code
 
 # --- Examining
 
-AS_USER = docker_scripts.EXAMINE + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
+AS_USER = docker_scripts.IDENTIFY + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
 """Prints the facts about the login. It runs without sudo, which hides the login."""
 
 EXAMINE_BRIEFLY = r"""

@@ -176,5 +176,5 @@ def _is_node(host: str, addresses: Collection[str]) -> bool:
 
 
 def _foreign(key: Key) -> Gap:
-    advice = "put it into the folder's stacks/, and run `skep install`, or push it if you deploy from git"
+    advice = "put it into the folder's stacks/, and run `skep deploy`, or push it if you deploy from git"
     return Gap(GapKind(key.kind.value), key.name, "it is not from the installation's folder", advice)

@@ -21,7 +21,7 @@ from skep.model.views import ServicePlanView
 from skep.planner.backups.dependency_order import Graph, stopped_for
 from skep.planner.backups.members import Member
 
-WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
+WAY_PAST = "To deploy without a backup, add --no-backup to `skep deploy`, `skep stack deploy` or `skep install`"
 
 AFTER_FAILURE = "the last release has not succeeded"
 

@@ -35,38 +35,45 @@ refused_settings() (
 The file may hold secrets, so it stays on the host.
 """
 
-EXAMINE = (
+IDENTIFY = (
     COMMON
-    + REFUSED_SETTINGS
-    + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
-    + f"firewall_unit={FIREWALL_UNIT}\n"
     + """\
-yes_if() { if "$@"; then echo yes; else echo no; fi; }
-is_debian() { case " ${ID-} ${ID_LIKE-} " in *" debian "* | *" ubuntu "*) has apt-get ;; *) false ;; esac; }
 addresses() { if has ip; then ip -o address show | awk '{print $4}'; else hostname -I; fi; }
 sudo_error() {
     [ "$(id -u)" != 0 ] || return 0
     told="sudo is not installed"
     { has sudo && told=$(sudo -n sh -c : 2>&1); } || echo "as $(id -un): ${told:-sudo failed}"
 }
+echo
+echo "machine=$(cat /etc/machine-id 2>/dev/null)"
+echo "hostname=$(uname -n)"
+echo "system=${PRETTY_NAME:-$(uname -s)}"
+echo "addresses=$(addresses | tr '\\n' ' ')"
+echo "sudo=$(sudo_error | tr '\\n' ' ')"
+"""
+)
+"""Prints the names and addresses of the host, and why sudo fails, if it does. It does not ask Docker."""
+
+EXAMINE = (
+    IDENTIFY
+    + REFUSED_SETTINGS
+    + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
+    + f"firewall_unit={FIREWALL_UNIT}\n"
+    + """\
+yes_if() { if "$@"; then echo yes; else echo no; fi; }
+is_debian() { case " ${ID-} ${ID_LIKE-} " in *" debian "* | *" ubuntu "*) has apt-get ;; *) false ;; esac; }
 data_path() {
     [ -S /var/run/docker.sock ] || return 0
     [ "$(id -u)" = 0 ] || set -- sudo -n
     root=$("$@" timeout 5 docker info --format '{{.DockerRootDir}}')
     "$@" grep -o '"DataPathAddr":"[^"]*' "${root:-/var/lib/docker}/swarm/docker-state.json" | cut -d '"' -f 4
 }
-echo
-echo "machine=$(cat /etc/machine-id 2>/dev/null)"
-echo "hostname=$(uname -n)"
-echo "system=${PRETTY_NAME:-$(uname -s)}"
 echo "installable=$(yes_if is_debian)"
 echo "docker=$(yes_if has_docker)"
-echo "addresses=$(addresses | tr '\\n' ' ')"
 echo "routes=$(routes | tr '\\n' ';')"
 echo "refused=$(refused_settings | tr '\\n' ' ')"
 echo "firewall=$(yes_if test -e $firewall_unit)"
 echo "data_path=$(data_path 2>/dev/null </dev/null)"
-echo "sudo=$(sudo_error | tr '\\n' ' ')"
 echo "time=$(date +%s)"
 """
 )

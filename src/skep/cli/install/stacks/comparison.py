@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from skep.cli.client import is_outage
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.options import Pull
-from skep.cli.install.stacks.server import DeployedStack, StackServer
+from skep.cli.install.stacks.server import DeployedStack, StackServer, workloads_in
 from skep.cli.output import plain
 from skep.planner.stacks.delivery import Verdict, judge, needs_of
 
@@ -19,6 +19,7 @@ class Comparison:
         options = server.options
         self._pull = options.pull
         self._named = options.named
+        self._needs_install = options.has_source or options.is_rebuild
         self._lookup_notes: list[str] = []
         self._stacks = {stack.spec.name: stack for stack in server.folder if stack.spec.name not in options.skipped}
         self._found = server.objects()
@@ -103,7 +104,7 @@ class Comparison:
         declared = {service.name for service in self._stacks[name].spec.contents.services}
         extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
         if extra:
-            advice = f"To remove them: `{self._command(name)} --prune`"
+            advice = f"To remove them: `{self._command_by_hand(name)} --prune`"
             yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
 
     def abandoned(self) -> list[str]:
@@ -114,7 +115,7 @@ class Comparison:
         if self._pull is Pull.ONLY:
             return self._unpulled()
         return [
-            f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
+            f"stack/{name}: the folder's version was never seen to succeed. It was {self._kept(name)}. "
             f"{self._correction(name)}{self._retry(name)}"
             for name, verdict in self.verdicts.items()
             if verdict is Verdict.ABANDONED
@@ -130,10 +131,18 @@ class Comparison:
                 cause = f"It has changed during this command: see `skep stack history {name}`"
             elif self._found.stacks[name].is_stopped:
                 cause = f"It has stopped services: run `skep stack start {name}`"
+            elif commands := self._scaling_up(name):
+                cause = f"It has services without replicas: run {' and '.join(commands)}"
             else:
                 continue
             failures.append(f"stack/{name}: the folder's version does not run. {cause}")
         return failures
+
+    def _scaling_up(self, name: str) -> list[str]:
+        """The commands that give the folder's counts back to the services that a user has scaled to 0."""
+        idle = self._found.stacks[name].without_replicas
+        wanted = (spec for spec in workloads_in(self._stacks[name]) if spec.mode == "replicated" and spec.count)
+        return [f"`skep workload scale {spec.name} {spec.count}`" for spec in wanted if spec.name in idle]
 
     def _way_on(self, name: str) -> str:
         """The advice for a stack that was changed by hand. It never leads back to a release that a user has left."""
@@ -149,7 +158,8 @@ class Comparison:
 
     def _correction(self, name: str) -> str:
         if self._stacks[name].stack.builds:
-            return "After a change of its source, run `skep install --build`. Otherwise correct its files"
+            command = "skep install --build" if self._needs_install else self._command(name)
+            return f"After a change of its source, run `{command}`. Otherwise correct its files"
         return "Correct its files"
 
     def _unpulled(self) -> list[str]:
@@ -168,4 +178,8 @@ class Comparison:
         return f"changed by hand ({change}), which stays until the folder changes this stack"
 
     def _command(self, name: str) -> str:
+        """The command that deploys the folder's version again."""
+        return self._command_by_hand(name) if self._needs_install else f"skep deploy {name}"
+
+    def _command_by_hand(self, name: str) -> str:
         return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"

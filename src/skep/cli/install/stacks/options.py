@@ -25,6 +25,7 @@ class StackOptions:
     why: the command, for the stacks' histories.
     named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
     skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
+    has_source: the folder has a git source, so `skep deploy` is no remedy.
     builds_again: the command builds after its plan, so the plan has the builds from before.
     is_outdated: whether a build's source has changed since.
     login_for: returns the folder's credentials for an image's registry, or "".
@@ -39,6 +40,7 @@ class StackOptions:
     is_rebuild: bool = False
     named: Collection[str] = ()
     skipped: Collection[str] = ()
+    has_source: bool = False
     builds_again: bool = False
     is_outdated: Callable[[ServiceBuild], bool] = lambda _: False
     login_for: Callable[[str], str] = lambda _: ""

@@ -23,7 +23,7 @@ from skep.specs.compose.folder import FolderStack
 
 _ACTIONS = {
     Verdict.CHANGED: "deploy",
-    Verdict.UNCONFIRMED: "deploy again, because no install has seen its deploy succeed",
+    Verdict.UNCONFIRMED: "deploy again, because its last deploy was not seen to succeed",
     Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
     Verdict.MOVED: "deploy again, because of --pull",
@@ -126,7 +126,7 @@ def _undefined(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[Remark
     return [
         Remark.warning(
             f"no stack defines the external {kind} {name}, so this deploy fails unless the Swarm "
-            "has it. Define it in a stack, or create it on a manager and install again"
+            "has it. Define it in a stack, or create it on a manager and run `skep deploy`"
         )
         for kind, name in sorted(external(stack.spec.contents) - defined - builtin)
     ]

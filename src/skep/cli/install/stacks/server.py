@@ -43,6 +43,7 @@ class DeployedStack:
     undone: describes skep's rollback of its last deploy, if there was one.
     services: their full names, by their names in the file.
     is_stopped: a user has stopped it, or one of its services.
+    without_replicas: the full names of the services whose count is 0.
     """
 
     generation: int
@@ -51,6 +52,7 @@ class DeployedStack:
     undone: str
     services: Mapping[str, str]
     is_stopped: bool
+    without_replicas: Collection[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +162,7 @@ class StackServer:
             return Sender(Road.RECOVERY)
         if options.pull is Pull.ONLY:  # the folder may be behind the source
             return Sender(Road.INSTALL)
-        folder = folder_volumes({stack.spec.name: _workloads(stack) for stack in self.folder}, unread=options.skipped)
+        folder = folder_volumes({stack.spec.name: workloads_in(stack) for stack in self.folder}, unread=options.skipped)
         builds = [] if options.builds_again else [build for stack in request for build in stack.stack.builds]
         outdated = (f"{build.stack}_{build.service}" for build in builds if options.is_outdated(build))
         return Sender(Road.INSTALL, folder, tuple(outdated))
@@ -197,13 +199,14 @@ def _logins(stacks: Sequence[FolderStack], login_for: Callable[[str], str]) -> d
 
 def _repositories_of(stacks: Sequence[FolderStack]) -> list[str]:
     """The repositories that the stacks' backup policies name."""
-    workloads = [workload for stack in stacks for workload in _workloads(stack)]
+    workloads = [workload for stack in stacks for workload in workloads_in(stack)]
     of_volumes = {policy.to for policy in backup_policies(workloads).values()}
     of_stacks = {policy.to for stack in stacks if (policy := stack.spec.contents.backup)}
     return sorted(of_volumes | of_stacks)
 
 
-def _workloads(stack: FolderStack) -> list[WorkloadSpec]:
+def workloads_in(stack: FolderStack) -> list[WorkloadSpec]:
+    """The stack's services as workloads, without a cluster."""
     return [workload_of(service, stack.spec.name, "") for service in stack.spec.contents.services]
 
 
@@ -224,6 +227,7 @@ def _deployed_stack(view: View) -> DeployedStack:
         undone=rollback_detail(view),
         services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
         is_stopped=bool(view.get("stopped") or stopped_services(view)),
+        without_replicas={row["id"] for row in view["members"] if not row["wanted"] and row["life"] == "ready"},
     )
 
 

@@ -1,0 +1,71 @@
+"""`skep deploy` on one real host: builds, the running commit, a rollback, and an old copy of the folder."""
+
+import pytest
+
+from skep.docker.node_image import EXAMPLE_IMAGE
+from tests.e2e.laptop import Laptop
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+STACK = "services: {web: {build: ../../../app, stop_grace_period: 1s, deploy: {endpoint_mode: dnsrr}}}"
+BEHIND = "HEAD is not known to contain"
+
+
+def git(laptop: Laptop, *arguments: str) -> None:
+    author = ("-c", "user.name=Ann", "-c", "user.email=ann@example.org")
+    assert laptop.call("git", "-C", "../app", *author, *arguments).returncode == 0
+
+
+def commit(laptop: Laptop, version: str) -> None:
+    laptop.write("../app/version", version)
+    git(laptop, "add", ".")
+    git(laptop, "commit", "--quiet", "--message", version)
+
+
+def running(laptop: Laptop, file: str = "version") -> str:
+    return laptop.hosts[0].run(f"docker exec $(docker ps --quiet --filter name=shop_web) cat /app/{file}").strip()
+
+
+def test_a_named_stack_is_built_and_deployed(laptop: Laptop) -> None:
+    [host] = laptop.boot(1)
+    laptop.add_buildx()
+    laptop.init()
+    assert laptop.install().startswith("Site: prod\n")
+    server = host.run("systemctl show skep --property MainPID")
+    marker = laptop.folder / "installation.json"
+    laptop.write("stacks/shop/compose.yaml", STACK)
+    laptop.write("stacks/broken/compose.yaml", "[")
+    laptop.write("../app/Dockerfile", f"FROM {EXAMPLE_IMAGE}\nCOPY . /app/\n")
+    laptop.write("../app/.dockerignore", ".git\n")
+    laptop.write("../app/.gitignore", "bundle\n")
+    git(laptop, "init", "--quiet")
+    commit(laptop, "one")
+    told = laptop.skep("deploy", "shop", "--yes")
+    assert told.startswith("Site: prod\n")
+    assert "skep install" not in told
+    assert running(laptop) == "one"
+
+    older = marker.read_text()
+    assert "No changes" in laptop.skep("deploy", "shop", "--yes")
+    assert marker.read_text() == older
+
+    commit(laptop, "two")
+    assert BEHIND not in laptop.skep("deploy", "shop", "--yes")
+    git(laptop, "checkout", "--quiet", "HEAD~")
+    assert BEHIND in laptop.skep("deploy", "shop", "--dry-run")
+    assert running(laptop) == "two"
+    laptop.skep("stack", "rollback", "shop", "--wait")
+    assert "running build" not in laptop.skep("deploy", "shop", "--dry-run")
+    git(laptop, "checkout", "--quiet", "-")
+    assert "although it was rolled back" in laptop.skep("deploy", "shop", "--yes")
+    assert running(laptop) == "two"
+
+    laptop.write("../app/bundle", "ignored by git")
+    laptop.skep("deploy", "shop", "--yes")
+    assert running(laptop, "bundle") == "ignored by git"
+
+    (laptop.folder / "stacks/broken/compose.yaml").unlink()
+    assert "No changes" in laptop.install()
+    assert host.run("systemctl show skep --property MainPID") == server
+    marker.write_text(older)
+    assert "another copy of this folder" in laptop.skep("deploy", "--yes", exits=1)

@@ -1,0 +1,49 @@
+"""The input that `skep deploy` refuses before it logs in to a host."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.installation.folder import Folder
+from tests.cli.shell import run_skep
+from tests.installation.folders import contents
+from tests.installation.test_install_command import folder as folder  # noqa: PLC0414 - a fixture
+
+
+@pytest.fixture
+def installed(folder: Folder) -> Folder:
+    folder.save_marker(replace(folder.marker, swarm_id="swarm"))
+    for name, text in {"shop": "services: {web: {image: 'web:1'}}", "wiki": "["}.items():
+        (folder.stacks_path / name).mkdir(parents=True)
+        (folder.stacks_path / name / "compose.yaml").write_text(text)
+    return folder
+
+
+def refusal(folder: Folder, *names: str) -> str:
+    before = contents(folder.path)
+    result = run_skep("deploy", *names, "-C", str(folder.path), "--yes")
+    assert result.code == 1
+    assert contents(folder.path) == before
+    return result.err
+
+
+def test_a_new_site_needs_an_install(folder: Folder) -> None:
+    assert "run `skep install`" in refusal(folder)
+
+
+def test_unknown_names_and_errors_come_at_once(installed: Folder) -> None:
+    told = refusal(installed, "shpo", "wiki")
+    assert "no stack shpo" in told
+    assert "stacks/wiki/compose.yaml" in told
+
+
+def test_only_the_errors_of_the_chosen_stacks_count(installed: Folder) -> None:
+    assert "stacks/wiki/compose.yaml" in refusal(installed)
+    assert "install the OpenSSH client" in refusal(installed, "shop")
+
+
+def test_a_site_with_a_source_is_told_to_build_and_push(installed: Folder) -> None:
+    installed.settings_path.write_text('[source]\nurl = "https://git.example.org/prod.git"\n')
+    told = refusal(installed, "shop")
+    assert "`skep build`" in told
+    assert "`git push`" in told
