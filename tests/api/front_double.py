@@ -15,6 +15,7 @@ from skep.model.alerts import ReceiverAnswer
 from skep.model.charts import ChartsView
 from skep.model.cleaning import CleaningView, NodeCleaningView
 from skep.model.doctor import Checkup
+from skep.model.domain_history import DomainHistoryView
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.images import ImageName
@@ -212,6 +213,8 @@ class FrontDouble:
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.charts = SimpleNamespace(view=self.view_charts)
         self.urls = SimpleNamespace(probe=self.probe_urls)
+        self.histories: tuple[DomainHistoryView, ...] = ()
+        self.domain_histories = SimpleNamespace(views=self.list_histories)
         self.sets = StackTransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
@@ -236,6 +239,10 @@ class FrontDouble:
 
     async def view_charts(self, kind: str, name: str) -> ChartsView:
         return ChartsView()
+
+    async def list_histories(self) -> tuple[DomainHistoryView, ...]:
+        self._ask()
+        return self.histories
 
     async def probe_urls(self, names: Sequence[str]) -> tuple[UrlView, ...]:
         self._ask()

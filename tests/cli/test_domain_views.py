@@ -13,12 +13,15 @@ from skep.cli.describe import description
 from skep.cli.top.screen import Screen, complete_frame
 from skep.cli.top.state import Overview, State
 from skep.cli.top.text import text_of
+from skep.model.domain_history import DomainHistoryView, Outage
 from skep.model.overview import RemovedItems
 from skep.model.urls import DomainView
 from skep.model.views import KeyView, MemberView
 from tests.cli.test_wait import DONE
 from tests.cli.top.domains import ADVICE, advised, answering, misdirected, url_of, with_domains
 from tests.cli.top.overviews import NOW_S, PROBLEMS, as_json, change
+
+HISTORY = DomainHistoryView("shop.test", "web", 900, outages=(Outage(100, 700, "HTTP 502"),))
 
 
 def web(*domains: DomainView) -> KeyView:
@@ -47,6 +50,8 @@ def status_lines(view: KeyView, capsys: pytest.CaptureFixture[str], monkeypatch:
     server = {"version": "1", "controller": "skep", "engine": ""}
     found = {"server": server, "groups": [], "workloads": [as_json(view)], "problems": [as_json(advised("web"))]}
     client = Server({"/v1/status?fresh=true": found, "/v1/unmanaged-stacks": []})
+    if view.url:
+        client.replies["/v1/domains"] = [as_json(HISTORY)]
     status(client, "table")
     assert client.asked == list(client.replies)
     return capsys.readouterr().out.splitlines()
@@ -55,6 +60,7 @@ def status_lines(view: KeyView, capsys: pytest.CaptureFixture[str], monkeypatch:
 def test_status_begins_with_the_domains_and_gives_their_advice_once(capsys, monkeypatch):
     lines = status_lines(web(misdirected("a.test"), misdirected("b.test")), capsys, monkeypatch)
     assert lines[0] == "Domains: 0 of 2 answer"
+    assert lines[lines.index("") - 1].startswith("  Last outage: shop.test, from ")
     assert sum(ADVICE in line for line in lines) == 1
     assert [line.split()[4] for line in lines if line.startswith("web ")] == ["Degraded"]
 

@@ -137,6 +137,12 @@ class Simulation:
         gate = Gate(self.world, crash_at)
         return Life(self._build(gate), gate)
 
+    async def follower(self) -> ControlPlane:
+        """A control plane that only reads the store."""
+        core = self._build(Gate(self.world, 0))
+        await core.stand_by()
+        return core
+
     def _build(self, gate: Gate) -> ControlPlane:
         wakeups, store, clock = Wakeups(), GatedStore(self.store, gate), GatedClock(self.clock, gate)
         engines, machines = self.make_engines(self.world, gate), gated_instances(self.world, gate)

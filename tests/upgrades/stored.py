@@ -21,6 +21,7 @@ from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
 from skep.model.build_views import KnownBuilds
 from skep.model.doctor import CheckupRecord
+from skep.model.domain_history import DomainHistory, HistoryCheckpoint
 from skep.model.hosts import HostRecord
 from skep.model.installation import Login, Stamp
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
@@ -72,6 +73,8 @@ KINDS: Mapping[str, type | None] = {
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
     documents.URLS_PATH: UrlRecord,
+    documents.DOMAIN_HISTORIES_PATH: DomainHistory,
+    documents.DOMAIN_CHECKPOINT_PATH: HistoryCheckpoint,
     documents.SOURCES_PATH: SourceRecord,
     documents.MAINTENANCE_PATH: Maintenance,
     documents.DATA_DRAINS_PATH: DataDrain,

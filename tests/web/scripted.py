@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock
 from playwright.sync_api import Page
 
 from skep.controller.status.overview.feed import LISTS, Feed
+from skep.model.domain_history import DomainHistoryView
 from skep.model.installed import Installed
 from skep.model.overview import Overview
 from skep.model.state import Event
@@ -75,6 +76,9 @@ class ScriptedSite:
     def name_installation(self, name: str) -> None:
         """Act like a server that `skep install` has set up. Only a page that loads later sees that."""
         self._front.installed = Installed(name, "10.0.0.1", "")
+
+    def set_histories(self, *histories: DomainHistoryView) -> None:
+        self._front.histories = histories
 
     def wait_until_shown(self, page: Page) -> None:
         assert page.evaluate(_HAS_VERSION, [self._front.feed.version, TIMEOUT_S])

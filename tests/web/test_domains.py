@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from skep.model.domain_history import Annotation, AnnotationKind, DomainChange, DomainHistory, DomainHistoryView
 from skep.model.urls import DomainView, UrlState
 from skep.planner.explain.server_problems import pause_problem
+from skep.planner.urls.history import outages
 from tests.cli.top.domains import advised, answering, misdirected, with_domains
 from tests.cli.top.overviews import NOW_S, PROBLEMS, healthy
 from tests.web.browser import checked_page, visit
@@ -81,3 +83,43 @@ def test_the_top_bar_and_the_title_name_the_installation_and_a_rehearsal(page: P
     expect(page.locator("#rehearsal")).to_be_visible()
     expect(page).to_have_title("(1) Rehearsal or rebuild of home · skep")
     assert_usable_in_all_looks(page)
+
+
+def last_night(name: str, service: str, cause: str = "node mgr-1: host is down") -> DomainHistoryView:
+    changes = (
+        DomainChange(NOW_S - 3 * 86_400, UrlState.ANSWERING),
+        DomainChange(NOW_S - 43_200, UrlState.FAILING, "HTTP 502", (cause,)),
+        DomainChange(NOW_S - 41_400, UrlState.ANSWERING),
+        DomainChange(NOW_S - 30_000, UrlState.HALTED, "HTTP 503", ("db is stopped for a backup, restore or move",)),
+        DomainChange(NOW_S - 29_940, UrlState.ANSWERING),
+        DomainChange(NOW_S - 18_000, UrlState.UNKNOWN),
+        DomainChange(NOW_S - 10_800, UrlState.ANSWERING),
+    )
+    annotations = (
+        Annotation(NOW_S - 60_000, AnnotationKind.RELEASE, "Release of shop, generation 7"),
+        Annotation(NOW_S - 30_010, AnnotationKind.BACKUP, "Backup of shop: succeeded"),
+    )
+    found = tuple(outages(DomainHistory(changes), NOW_S))
+    return DomainHistoryView(name, service, NOW_S, changes, True, found, annotations)
+
+
+def test_the_strip_shows_last_night_and_what_was_dropped(page: Page, scripted: ScriptedSite) -> None:
+    scripted.set_histories(last_night("shop.test", "api", "<img src=x>"))
+    scripted.show(with_domains(answering("shop.test")))
+    summary = page.locator(".domain-history summary")
+    expect(summary).to_have_text("2 outages, down for 31 min, unknown for 2 h")
+    for kind in ("down", "planned", "unwatched", "release", "backup"):
+        expect(page.locator(f".strip .was-{kind}").first).to_be_visible()
+    summary.click()
+    expect(page.get_by_text("Down for 30 min: HTTP 502; <img src=x>")).to_be_visible()
+    page.get_by_role("button", name="7 days").click()
+    expect(summary).to_contain_text("were dropped")
+    expect(page.get_by_text("Unknown for 4 d: older changes were dropped")).to_be_visible()
+    assert_usable_in_all_looks(page)
+
+
+def test_the_time_since_the_last_loaded_history_is_unknown(page: Page, scripted: ScriptedSite) -> None:
+    changes = (DomainChange(NOW_S - 100_000, UrlState.ANSWERING),)
+    scripted.set_histories(DomainHistoryView("shop.test", "api", NOW_S - 10_800, changes))
+    scripted.show(with_domains(answering("shop.test")))
+    expect(page.locator(".domain-history summary")).to_have_text("No outage seen, unknown for 3 h")

@@ -78,6 +78,7 @@ VIEWER_ROUTES = (
     "GET /v1/nodes",
     "GET /v1/jobs",
     "GET /v1/urls",
+    "GET /v1/domains",
     "GET /v1/volumes",
     "GET /v1/volumes/{name}/history",
     "GET /v1/volumes/{name}/transfers/{transfer}",

@@ -23,6 +23,7 @@ from skep.api.routes.charts import charts_router
 from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
+from skep.api.routes.domains import domains_router
 from skep.api.routes.dry_runs import dry_run_router
 from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
@@ -127,6 +128,7 @@ def _routers(
     yield "/v1/clusters", builds_router(plane.builds)
     yield "/v1/clusters", maintenance_router(plane.maintenance)
     yield "/v1/urls", urls_router(plane.urls)
+    yield "/v1/domains", domains_router(plane.domain_histories)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/charts", charts_router(plane.charts)
     yield "/v1/jobs", jobs_router(plane.schedules)

@@ -27,8 +27,7 @@ class ControlPlane:
         core = features.core
         objects = features.objects
         self._core = core
-        self._objects = objects
-        self._features = features.in_start_order()
+        self._features = features
 
         self.server: Server = world.server
         self.installed = options.installed
@@ -70,6 +69,7 @@ class ControlPlane:
         self.alerts = features.alerts.alerts
         self.urls = features.urls.urls
         self.charts = features.charts.sampler
+        self.domain_histories = features.urls.histories
         self.site_pause = features.pause
         self.deliveries = features.deliveries
         self.installation = features.installation
@@ -90,7 +90,7 @@ class ControlPlane:
         try:
             async with self._core.supervisor.term() as group:
                 self._start_workers(group, records)
-                for feature in self._features:
+                for feature in self._features.in_start_order():
                     feature.start(self._core.supervisor)
                 for kind in self._core.kinds.values():
                     await kind.resume_work(documents)
@@ -128,13 +128,13 @@ class ControlPlane:
         documents = await self.catalog.take_over()
         keys = [document.key for document in documents]
         is_restored = await records.is_just_restored()
-        for feature in self._features:
+        for feature in self._features.in_start_order():
             await feature.begin(is_restored=is_restored)
         await records.recall(set(keys))
         await self._core.identities.begin(records.known())
         self.status.monitor.begin(keys)
         if self._options.host:
-            await self._objects.late_calls.begin(documents, records)
+            await self._features.objects.late_calls.begin(documents, records)
         return records, documents
 
     def _reconcilers(self, group: asyncio.TaskGroup, records: RecordRepository) -> dict[Kind, KeyReconciler]:
@@ -157,10 +157,10 @@ class ControlPlane:
             lambda key: pools[key.kind].wake(key), self.observations.keys_on, pools[Kind.WORKLOAD].wake_together
         )
         supervisor = self._core.supervisor
-        hear = self._objects.owner_probes.hear
+        hear = self._features.objects.owner_probes.hear
         watch = EventWatch(world.wakeups, world.clusters, world.static, world.clock, options.controller, hear)
         for kind, pool in pools.items():
             supervisor.start(f"{kind}s", pool.run)
         supervisor.start("event streams", partial(watch.run, world.watched, pools[Kind.GROUP].wake_all))
         if options.host:
-            supervisor.start("late calls", self._objects.late_calls.run)
+            supervisor.start("late calls", self._features.objects.late_calls.run)

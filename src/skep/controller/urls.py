@@ -80,6 +80,7 @@ class Urls:
     """Probes the domains of each service in a task of its own, and reports lasting failures as problems.
 
     The results cause no repair. `stacks/trials.py` judges releases by those of domains.
+    The listeners in `on_probe` get each result.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class Urls:
         self._services: dict[str, _Service] = {}
         self.on_results: Callable[[str, Sequence[Result]], None] = lambda service, results: None
         """Is called with a service's name and the results of each of its probes."""
+        self.on_probe: list[Callable[[UrlView, Watch], None]] = []
         catalog.listeners.append(self._follow)
 
     # --- Requests
@@ -337,6 +339,8 @@ class Urls:
         service.set_watch(watch)
         service.probed_s = began_s
         view = service.view
+        for listener in self.on_probe:
+            listener(view, watch)
         if view != before or service.shown != shown:
             self._status.cache.changed(service.spec.key)
         states = {domain.name: domain.state for domain in before.domains}

@@ -97,6 +97,11 @@ class UrlState(StrEnum):
     HALTED = "halted"
     PAUSED = "paused"
 
+    @property
+    def is_down(self) -> bool:
+        """Whether visitors are known to get no answer."""
+        return self in (UrlState.FAILING, UrlState.STOPPED, UrlState.HALTED)
+
 
 @dataclass(frozen=True, slots=True)
 class ProxyView:

@@ -19,6 +19,7 @@ from skep.model.alerts import Outbox
 from skep.model.build_views import KnownBuilds
 from skep.model.delivery import Delivery
 from skep.model.doctor import CheckupRecord
+from skep.model.domain_history import DomainHistory, HistoryCheckpoint
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
@@ -282,6 +283,12 @@ SOURCES_PATH = "source/"
 URLS_PATH = "url/"
 """Followed by the name of a workload that has a URL. The document is its `UrlRecord`."""
 
+DOMAIN_HISTORIES_PATH = "domain-history/"
+"""Followed by `workload/domain`. The document is its `DomainHistory`."""
+
+DOMAIN_CHECKPOINT_PATH = "domain-checkpoint/"
+"""The prefix of the `HistoryCheckpoint` of all domains."""
+
 PROBES_PATH = "probes/"
 """Followed by the name of a cluster. The empty document says that probes of a checkup may exist there."""
 
@@ -393,6 +400,8 @@ Document = (
     | AdoptedContainers
     | CheckupRecord
     | UrlRecord
+    | DomainHistory
+    | HistoryCheckpoint
     | SourceRecord
     | ClusterState
     | HelperDigest

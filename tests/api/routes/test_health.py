@@ -5,11 +5,15 @@ from dataclasses import replace
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from skep.api.routes.metrics import MetricsSample, exposition
 from skep.model.errors import UnavailableError
 from skep.model.state import Event
+from skep.model.urls import DomainView, UrlState
 from skep.model.views import ClusterView, EngineView
-from tests.api.front_double import FrontDouble
+from tests.api.front_double import INFO, FrontDouble
 from tests.api.running import Running
+from tests.cli.test_wait import DONE
+from tests.cli.top.domains import url_of
 
 STATES = ("answering", "silent", "lost", "unknown")
 Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
@@ -70,6 +74,16 @@ def test_metrics_count_engines_by_state_and_events(server: Running, front: Front
     assert states == {"answering": 2, "silent": 0, "lost": 1, "unknown": 0}
     assert _value(samples, "skep_cluster_partitioned", cluster="farm") == 1
     assert _value(samples, "skep_events_total") == 42
+
+
+def test_a_domain_that_is_not_probed_is_neither_up_nor_down() -> None:
+    url = url_of("web", *(DomainView(f"{state}.test", state) for state in UrlState))
+    text = exposition(MetricsSample(INFO, True, (replace(DONE, url=url),))).decode()
+    families = {family.name: family.samples for family in text_string_to_metric_families(text)}
+    up = {sample.labels["domain"]: sample.value for sample in families["skep_domain_up"]}
+    assert up == {"answering.test": 1, "failing.test": 0, "stopped.test": 0, "halted.test": 0}
+    current = [sample.labels for sample in families["skep_domain_state"] if sample.value]
+    assert current == [{"domain": f"{state}.test", "service": "web", "state": state} for state in UrlState]
 
 
 def test_who_does_not_act_tells_so_and_nothing_of_others(server: Running, front: FrontDouble) -> None:

@@ -473,6 +473,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/nodes/{name}/activate",
         "/v1/jobs",
         "/v1/urls",
+        "/v1/domains",
         "/v1/volumes",
         "/v1/volumes/{name}/pin",
         "/v1/volumes/{name}/remove",

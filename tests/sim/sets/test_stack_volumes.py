@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from skep.controller.backups.stack_volumes import StackVolumes
-from skep.controller.features.backups import BackupFeature
 from skep.model.copy_marks import CopyState, marked
 from skep.model.errors import RefusedError
 from skep.model.runs import RunRequest
@@ -82,7 +81,7 @@ class App:
 
     @property
     def stack_volumes(self) -> StackVolumes:
-        return next(part for part in self.shop.core._features if isinstance(part, BackupFeature)).stack_volumes
+        return self.shop.core._features.backups.stack_volumes
 
     @property
     def key(self) -> tuple[str, str, str]:

@@ -58,6 +58,19 @@ def test_a_stop_alarms_nobody_and_a_lost_host_explains_a_dead_url(offset_s: int)
     installed(body)
 
 
+def test_the_history_has_the_backup_and_names_the_lost_host() -> None:
+    async def body(site: Installation) -> None:
+        await site.transfer(TransferKind.BACKUP)
+        await site.clock.sleep(120)
+        site.site.switch(site.db_host, on=False)
+        await site.clock.sleep(200)
+        [history] = await site.core.domain_histories.views()
+        assert f"node {site.db_host}: host is down" in history.outages[-1].reason
+        assert {one.kind for one in history.annotations} == {"release", "backup"}
+
+    installed(body)
+
+
 def test_a_node_that_was_drained_long_ago_hides_nothing() -> None:
     async def body(site: Installation) -> None:
         await site.core.nodes.drain(B, "managers", ANN)

@@ -1,4 +1,4 @@
-"""Prometheus metrics. Series exist per object and per cluster, never per container or machine."""
+"""Prometheus metrics. Series exist per object, domain and cluster, never per container or machine."""
 
 import asyncio
 from collections import Counter
@@ -17,6 +17,7 @@ from skep.api.leadership import Leadership
 from skep.api.routes.events import newest_event
 from skep.controller.control_plane import ControlPlane
 from skep.model.leadership import LeaderView
+from skep.model.urls import UrlState
 from skep.model.views import ClusterView, Info, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
@@ -95,6 +96,7 @@ class _SampleCollector(Collector):
             yield from _of_leadership(sample.leader)
         if sample.ready:
             yield from _of_keys(sample.keys)
+            yield from _of_domains(sample.keys)
             yield from _of_clusters(sample.clusters)
             yield CounterMetricFamily("skep_events", "Events since the state directory was created.", sample.events)
 
@@ -134,6 +136,21 @@ def _conditions(views: tuple[KeyView, ...]) -> Metric:
         for condition in view.conditions:
             gauge.add_metric((view.kind, view.name, str(condition.type)), float(condition.status))
     return gauge
+
+
+def _of_domains(views: tuple[KeyView, ...]) -> Iterator[Metric]:
+    """The gauges of domains. A domain that is not probed is neither up nor down."""
+    labels = ("domain", "service")
+    up = GaugeMetricFamily("skep_domain_up", "1 if the domain is up. Absent while that is unknown.", labels=labels)
+    states = GaugeMetricFamily("skep_domain_state", "1 for the domain's current state.", labels=(*labels, "state"))
+    for view in views:
+        for domain in view.url.domains if view.url else ():
+            if domain.state is UrlState.ANSWERING or domain.state.is_down:
+                up.add_metric((domain.name, view.name), float(not domain.state.is_down))
+            for state in UrlState:
+                states.add_metric((domain.name, view.name, state.value), float(state is domain.state))
+    yield up
+    yield states
 
 
 def _of_clusters(views: tuple[ClusterView, ...]) -> Iterator[Metric]:

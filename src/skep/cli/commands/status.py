@@ -8,6 +8,7 @@ from skep.cli import source_tables, tables
 from skep.cli.client import Client
 from skep.cli.domain_lines import domain_lines, domains
 from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
+from skep.cli.outage_lines import outage_lines
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 
@@ -15,7 +16,7 @@ from skep.cli.tables import View
 def status(client: Client, form: str) -> None:
     """Show the status of all domains, groups, stacks and workloads.
 
-    The domains come first, and whether each answers. Problems follow the table, sorted by who acts next, each with its
+    The domains come first, with their last outage. Problems follow the table, sorted by who acts next, each with its
     cause and its next step. Stacks that run without skep come last, each with the command that adopts it.
 
     With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
@@ -27,7 +28,20 @@ def status(client: Client, form: str) -> None:
       skep status -o json
     """
     found = client.get("/v1/status?fresh=true")
-    emit(found, form, lambda: _status_lines(found, _source(client), _unmanaged(client), wide=form == "wide"))
+
+    def lines() -> list[str]:
+        rest = _status_lines(found, _source(client), _unmanaged(client), wide=form == "wide")
+        listed = domain_lines(tables.objects(found))
+        return [*listed, *_outages(client), "", *rest] if listed else rest
+
+    emit(found, form, lines)
+
+
+def _outages(client: Client) -> list[str]:
+    try:
+        return outage_lines(client.get("/v1/domains"))
+    except CommandError as error:
+        return _omitted(error, "Cannot show the last outage")
 
 
 def _source(client: Client) -> list[str]:
@@ -61,8 +75,6 @@ def _status_lines(found: View, source: list[str], unmanaged: list[str], wide: bo
     views = tables.objects(found)
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", *source, ""]
-    if listed := domain_lines(views):
-        head = [*listed, "", *head]
     ready = {view["name"] for view in found["workloads"] if view["converged"]}
     reported = found.get("problems", ())  # an older server reports none
     given = {domain.advice for domain in domains(views)}

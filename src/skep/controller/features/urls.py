@@ -1,5 +1,6 @@
-"""Builds the part that probes the URLs of services."""
+"""Builds the parts that probe the URLs of services, and keep their history."""
 
+from skep.controller.domain_histories import DomainHistories
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.listeners import Listeners
@@ -26,9 +27,15 @@ class UrlFeature(Feature):
             clock,
             core.pause,
         )
+        self.histories = DomainHistories(
+            core.store, core.catalog, core.observations, core.stack_records, core.pins.transfers, clock
+        )
+        self.urls.on_probe.append(self.histories.note)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.urls.begin()
+        await self.histories.load()
 
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start(URLS, self.urls.run)
+        self.histories.start(supervisor)

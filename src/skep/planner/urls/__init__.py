@@ -10,4 +10,5 @@ Read `targets.py` first, and then `watch.py`, which follows a service from probe
 problem, unless a user, a backup or a round has planned it. `disruptions.py` finds the disruptions. `advice.py` and
 `reports.py` word the states and the problems. `listeners.py` finds the replicas that no proxy can reach.
 `certificates.py` reads how a proxy gets its certificates, and why an order has failed.
+`history.py` keeps each domain's past states, and `annotations.py` words the releases and backups beside them.
 """

@@ -126,11 +126,17 @@ def _lagging_advice(result: Result) -> str:
     return lagging_advice(result.target.check, result.lagging[0]) if result.lagging else ""
 
 
-def _cause(result: Result, watch: Watch) -> str:
-    """The known events that may explain why the target is down, or ""."""
+def cause_texts(result: Result, watch: Watch) -> list[str]:
+    """The known events that may explain why the target is down."""
     texts = [disruption.text for disruption in watch.causes(result)]
     if not texts and watch.last and watch.last.is_maintained:
-        return "a round of maintenance is under way"
+        return ["a round of maintenance is under way"]
+    return texts
+
+
+def _cause(result: Result, watch: Watch) -> str:
+    """The first causes in one text, or ""."""
+    texts = cause_texts(result, watch)
     more = len(texts) - CAUSES_MAX
     return "; ".join(texts[:CAUSES_MAX]) + (f"; and {more} more" if more > 0 else "")
 

@@ -1,6 +1,7 @@
-// The panel that links to each domain and says whether it answers. Each cause and advice stands once below them.
+// The panel that links to each domain and shows its state and history. Each cause and advice stands once below them.
 
 import { h, icon } from "./dom.js";
+import { historyControls, historyOf } from "./domain-history.js";
 import { domainNotes, domainResult, isDown, isWell } from "./domains.js";
 import { message } from "./messages.js";
 import { link } from "./parts.js";
@@ -21,6 +22,7 @@ export function domainPanel(domains, { items, more } = { items: domains, more: n
     { key: "domains", class: "domains", "aria-label": "Domains" },
     h("ul", null, items.map(domainItem)),
     more,
+    historyControls(),
     sharedFirst.map(([scope, notes]) =>
       h(
         "div",
@@ -47,6 +49,7 @@ function domainItem(domain) {
       link("workload", service, { class: "dim" }),
     ),
     h("p", { class: "domain-result" }, domainResult(domain)),
+    historyOf(domain),
   );
 }
 

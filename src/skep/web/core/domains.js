@@ -4,7 +4,7 @@ import { sortedBy } from "./format.js";
 
 /** @import { DomainView, ProblemView, ProxyView, ServiceSummary, UrlState, UrlView } from "./schema.js" */
 
-/** @typedef {DomainView & {service: string, href: string}} Domain */
+/** @typedef {DomainView & {id: string, service: string, href: string}} Domain */
 /** @typedef {{label: string, text: string, names: string[]}} Note `names` is empty if it holds for all in trouble. */
 
 /** @type {Record<UrlState, string>} Worst first. */
@@ -50,7 +50,8 @@ function ownDomains({ service, url, state, detail, advice, domains }) {
   return (domains?.length ? domains : [ofUrl]).map((domain) => {
     const isOnlyUrl = !domain.proxies.length && host.toLowerCase().startsWith(domain.name.toLowerCase());
     const href = isOnlyUrl ? url : `https://${domain.name}/`;
-    return { ...domain, service, href, state: isMisdirected(domain) ? "failing" : domain.state };
+    const id = `${service}/${domain.name}`;
+    return { ...domain, id, service, href, state: isMisdirected(domain) ? "failing" : domain.state };
   });
 }
 

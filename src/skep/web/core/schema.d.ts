@@ -20,6 +20,14 @@ export interface ActivateBody {
   dryRun?: boolean;
 }
 
+export interface Annotation {
+  atSeconds: number;
+  kind: AnnotationKind;
+  text: string;
+}
+
+export type AnnotationKind = "release" | "backup";
+
 export interface ApplyBody {
   files: Array<FileBody>;
   registryAuth?: Record<string, Record<string, string>>;
@@ -252,6 +260,24 @@ export interface DiskUse {
   freeBytes: number;
   inodes: number;
   inodesFree: number;
+}
+
+export interface DomainChange {
+  atSeconds: number;
+  state: UrlState;
+  detail: string;
+  causes: Array<string>;
+  isNew: boolean;
+}
+
+export interface DomainHistoryView {
+  name: string;
+  service: string;
+  untilSeconds: number;
+  changes: Array<DomainChange>;
+  isTruncated: boolean;
+  outages: Array<skep__api__schemas__Outage__2>;
+  annotations: Array<Annotation>;
 }
 
 export interface DomainOutage {
@@ -632,15 +658,6 @@ export interface OldCopy {
   isWhole: boolean;
 }
 
-export interface Outage {
-  service: string;
-  detail: string;
-  needsForce: boolean;
-  leavesData: boolean;
-  losesFiles: boolean;
-  isBrief: boolean;
-}
-
 export interface Overview {
   version: string;
   atSeconds: number;
@@ -930,7 +947,7 @@ export interface RoundNode {
   role: string;
   state: NodeProgress;
   note: string;
-  outages: Array<Outage>;
+  outages: Array<skep__api__schemas__Outage__1>;
   hasLeft: boolean;
 }
 
@@ -1581,4 +1598,21 @@ export interface Work {
   reboot: "never" | "if-required" | "always";
   timeoutSeconds: number;
   rebootTimeoutSeconds: number;
+}
+
+export interface skep__api__schemas__Outage__1 {
+  service: string;
+  detail: string;
+  needsForce: boolean;
+  leavesData: boolean;
+  losesFiles: boolean;
+  isBrief: boolean;
+}
+
+export interface skep__api__schemas__Outage__2 {
+  startSeconds: number;
+  endSeconds: number;
+  reason: string;
+  isOngoing: boolean;
+  mayBeLonger: boolean;
 }

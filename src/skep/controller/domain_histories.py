@@ -1,0 +1,167 @@
+"""Stores the history of each domain, and shows it with the releases and backups of its stack.
+
+A history is written only when it changes. One small *checkpoint* for all domains says until when they were watched.
+A killed leader cannot store its end, so the next one counts the time since the checkpoint as unknown.
+`planner/urls/history.py` has the rules.
+"""
+
+import math
+
+from skep.controller.loop.alarm import Alarm
+from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.backups import TransferRecords
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.sets import StackTransferRecords
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.domain_history import Annotation, DomainHistory, DomainHistoryView, HistoryCheckpoint
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.urls import UrlView
+from skep.planner.urls.annotations import of_backups, of_releases
+from skep.planner.urls.disruptions import may_need
+from skep.planner.urls.history import (
+    KEPT_S,
+    VALID_S,
+    change_of,
+    is_watched,
+    outages,
+    trimmed,
+    unwatched_since,
+    with_change,
+)
+from skep.planner.urls.targets import targets_of
+from skep.planner.urls.watch import INTERVAL_S, Watch
+from skep.ports import Clock
+from skep.store.documents import DOMAIN_CHECKPOINT_PATH, DOMAIN_HISTORIES_PATH, spec_of
+
+CHECKPOINT_S = 300.0
+"""The time between writes at rest. About this much watched time can turn unknown when a leader ends."""
+
+SPACING_S = 10.0
+"""The shortest time between two writes of a history, however often its state changes."""
+
+_ALL = "all"
+"""The name of the only checkpoint."""
+
+
+class DomainHistories:
+    """The histories by `service/domain`. A removed domain keeps its history until that expires, for a rollback."""
+
+    def __init__(
+        self,
+        store: LeaderStore,
+        catalog: SpecCatalog,
+        observations: Observations,
+        stack_transfers: StackTransferRecords,
+        volume_transfers: TransferRecords,
+        clock: Clock,
+    ) -> None:
+        self._catalog = catalog
+        self._observations = observations
+        self._stack_transfers = stack_transfers
+        self._volume_transfers = volume_transfers
+        self._clock = clock
+        self._stored = Documents(store, DOMAIN_HISTORIES_PATH, DomainHistory, is_disposable=True)
+        self._checkpoints = Documents(store, DOMAIN_CHECKPOINT_PATH, HistoryCheckpoint, is_disposable=True)
+        self._histories: dict[str, DomainHistory] = {}
+        self._probed_s: dict[str, float] = {}
+        self._alarm = Alarm(clock)
+
+    # --- Requests
+
+    async def views(self) -> tuple[DomainHistoryView, ...]:
+        """The history of each present domain. A follower knows only the stored ones."""
+        if self._observations.is_follower:
+            await self.load()
+            await self._stack_transfers.load()
+            await self._volume_transfers.load()
+        views: list[DomainHistoryView] = []
+        workloads = await self._workloads()
+        for spec in workloads:
+            if spec.stack and (targets := targets_of(spec.name, spec.stack.options)):
+                annotations = await self._annotations(spec, workloads)
+                views += (self._view(spec.name, target.name, annotations) for target in targets)
+        return tuple(views)
+
+    async def _workloads(self) -> list[WorkloadSpec]:
+        documents = await self._catalog.list(Kind.WORKLOAD)
+        specs = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
+        return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+
+    async def _annotations(self, service: WorkloadSpec, workloads: list[WorkloadSpec]) -> tuple[Annotation, ...]:
+        """The releases and backups of the service, and of the workloads that may be its proxy or database."""
+        cluster_of = self._observations.made_in
+        cluster = cluster_of(service.key)
+        needed = [spec for spec in workloads if cluster_of(spec.key) == cluster and may_need(service, spec)]
+        found: list[Annotation] = []
+        for stack in sorted({spec.stack.stack for spec in needed if spec.stack}):
+            document = await self._catalog.get(Key(Kind.STACK, stack))
+            found += of_releases(stack, document.history if document else ())
+            found += of_backups(self._stack_transfers.of(stack).transfers)
+        for volume in sorted({mount.source for spec in needed for mount in spec.mounts}):
+            found += of_backups(self._volume_transfers.of(cluster, volume).transfers)
+        start_s = self._clock.wall_s() - KEPT_S
+        return tuple(sorted((one for one in found if one.at_s >= start_s), key=lambda one: one.at_s))
+
+    def _view(self, service: str, name: str, annotations: tuple[Annotation, ...]) -> DomainHistoryView:
+        now_s = self._clock.wall_s()
+        history = self._current(f"{service}/{name}")
+        found = tuple(outages(history, now_s))
+        return DomainHistoryView(name, service, now_s, history.changes, history.is_truncated, found, annotations)
+
+    def _current(self, key: str) -> DomainHistory:
+        """The history as of now. Its state is unknown if this leader has not probed the domain lately."""
+        now_s = self._clock.wall_s()
+        history = self._histories.get(key) or self._inherited(key)
+        if now_s - self._probed_s.get(key, now_s) > VALID_S:
+            history = unwatched_since(history, self._probed_s[key])
+        return trimmed(history, now_s)
+
+    def _inherited(self, key: str) -> DomainHistory:
+        """The history as an earlier leader has left it."""
+        checkpoint = self._checkpoints.known.get(_ALL, HistoryCheckpoint())
+        return unwatched_since(self._stored.known.get(key, DomainHistory()), checkpoint.at_s)
+
+    # --- Background work
+
+    async def load(self) -> None:
+        await self._checkpoints.load()  # first, so that it is never newer than the histories
+        await self._stored.load()
+
+    def start(self, supervisor: Supervisor) -> None:
+        supervisor.repeat("the history of domains", self._step, self._alarm)
+
+    def note(self, view: UrlView, watch: Watch) -> None:
+        """Add the result of a service's probe. This never waits for the store."""
+        now_s = self._clock.wall_s()
+        for domain in view.domains:
+            key = f"{view.service}/{domain.name}"
+            before = self._current(key)
+            change = change_of(domain, watch, watch.last.wall_s if watch.last else now_s)
+            self._histories[key] = with_change(before, change)
+            self._probed_s[key] = change.at_s
+            if self._histories[key] != before:
+                self._alarm.ring()
+
+    async def _step(self) -> float:
+        """Store the changed histories, and then the checkpoint. Returns the time of the next step."""
+        histories = {key: self._current(key) for key in sorted({*self._histories, *self._stored.known})}
+        if not histories:
+            return math.inf
+        watched_s = [self._probed_s[key] for key, history in histories.items() if is_watched(history)]
+        self._histories = {key: history for key, history in histories.items() if history.changes}
+        self._probed_s = {key: at_s for key, at_s in self._probed_s.items() if key in self._histories}
+        for key, history in histories.items():
+            await self._stored.put(key, history if history.changes else None)
+        if watched_s and self._is_checkpoint_due(min(watched_s)):
+            await self._checkpoints.put(_ALL, HistoryCheckpoint(min(watched_s)))
+        await self._clock.sleep(SPACING_S)
+        return self._clock.wall_s() + INTERVAL_S
+
+    def _is_checkpoint_due(self, at_s: float) -> bool:
+        """A new outage gets frequent checkpoints, so that its length survives a leader that ends during it."""
+        stored = self._checkpoints.known.get(_ALL, HistoryCheckpoint())
+        latest = (change for history in self._histories.values() for change in history.changes[-1:])
+        has_new_outage = any(change.state.is_down and at_s - change.at_s < CHECKPOINT_S for change in latest)
+        return abs(at_s - stored.at_s) >= (INTERVAL_S if has_new_outage else CHECKPOINT_S)

@@ -1,0 +1,27 @@
+"""The outages that `skep status` names."""
+
+from skep.cli.outage_lines import outage_lines
+from skep.cli.output import moment
+from skep.model.domain_history import DomainHistoryView, Outage
+from tests.cli.top.overviews import as_json
+
+
+def lines(**outages: tuple[Outage, ...]) -> list[str]:
+    return outage_lines([as_json(DomainHistoryView(name, "web", 9000, outages=own)) for name, own in outages.items()])
+
+
+def test_domains_without_an_outage_add_no_line() -> None:
+    assert lines(shop=()) == []
+
+
+def test_domains_that_were_down_together_share_the_line() -> None:
+    found = lines(shop=(Outage(100, 720, "HTTP 502"),), blog=(Outage(110, 710, "HTTP 502"),), wiki=())
+    assert found == [f"  Last outage: blog, shop, from {moment(110)} for 10 min: HTTP 502"]
+
+
+def test_a_short_outage_does_not_hide_the_longest_of_the_day() -> None:
+    night = Outage(100, 700, "HTTP 502", may_be_longer=True)
+    assert lines(shop=(night, Outage(8980, 9000, "web is stopped", is_ongoing=True))) == [
+        f"  Current outage: shop, from {moment(8980)} for 20 s: web is stopped",
+        f"  Longest in 24 h: shop, from {moment(100)} for at least 10 min: HTTP 502",
+    ]
