@@ -24,8 +24,9 @@ def ls(stack: str, form: str) -> None:
     `skep secret get STACK@env` prints the values.
 
     \b
-    Example:
+    Examples:
       skep env shop
+      skep env ls shop -o json
     """
     names = variable_names(Folder.open(), stack)
     emit([{"name": name} for name in names], form, lambda: names)
