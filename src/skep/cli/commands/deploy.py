@@ -6,12 +6,11 @@ from contextlib import closing
 from dataclasses import replace
 
 from skep import __version__
-from skep.cli.board import brief_progress
 from skep.cli.errors import CommandError
-from skep.cli.install.builds import asking_to_commit, builds_of
+from skep.cli.install.builds import builds_of
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
-from skep.cli.install.report import DRY_RUN, begin_plan, ending_with
+from skep.cli.install.report import DRY_RUN, begin_plan, reporting
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
@@ -70,13 +69,7 @@ def deploy(
     wanted = wanted_by(folder, settings, __version__, build_id())
     deployer = Deployer(folder, wanted, connected, release, builder, terminal, lock_holder("deploy"))
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
-    with (
-        brief_progress(verbose=verbose),
-        closing(release.logins),
-        interruptible(),
-        ending_with(release.domain_lines),
-        asking_to_commit(folder, builder),
-    ):
+    with closing(release.logins), interruptible(), reporting(folder, builder, release.domain_lines, verbose=verbose):
         has_changes = _run(deployer, Consent(overwrite=overwrite), is_dry=dry_run)
     say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
 

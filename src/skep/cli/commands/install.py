@@ -10,13 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from skep import __version__
-from skep.cli.board import brief_progress
 from skep.cli.errors import CommandError
-from skep.cli.install.builds import asking_to_commit, builds_of
+from skep.cli.install.builds import builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.report import DRY_RUN, begin_plan, ending_with
+from skep.cli.install.report import DRY_RUN, begin_plan, reporting
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
@@ -102,15 +101,13 @@ def install(
     leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
-    with (
-        brief_progress(verbose=verbose),
-        closing(leader),
-        interruptible(),
-        ending_with(leader.domain_lines),
-        asking_to_commit(folder, builder),
-    ):
+    with closing(leader), interruptible(), reporting(folder, builder, leader.domain_lines, verbose=verbose):
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
+    _advise_resume(rebuilder)
+
+
+def _advise_resume(rebuilder: "Rebuilder | None") -> None:
     if rebuilder and rebuilder.is_paused:
         say(*rebuilder.resume_advice())
 

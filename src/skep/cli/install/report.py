@@ -3,12 +3,16 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from skep.cli.board import brief_progress
 from skep.cli.client import Client
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
+from skep.cli.install.builds import asking_to_commit
 from skep.cli.install.source import line_end_warning
 from skep.cli.output import flush, plain, say
 from skep.cli.url_wait import probed_views
+from skep.installation.builds.builder import FolderBuilder
+from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.folder import Folder
 from skep.model.errors import Fault, SkepError
 
@@ -33,7 +37,16 @@ def probed_domain_lines(client: Client, stacks: Collection[str] = ()) -> list[st
 
 
 @contextmanager
-def ending_with(lines: Callable[[], Sequence[str]]) -> Iterator[None]:
+def reporting(
+    folder: Folder, builder: FolderBuilder | RebuildBuilder, last_lines: Callable[[], Sequence[str]], *, verbose: bool
+) -> Iterator[None]:
+    """Show the block's progress. Then ask to commit any new builds, and print the `last_lines`."""
+    with brief_progress(verbose=verbose), _ending_with(last_lines), asking_to_commit(folder, builder):
+        yield
+
+
+@contextmanager
+def _ending_with(lines: Callable[[], Sequence[str]]) -> Iterator[None]:
     """Print these lines before the command's result or error. An interrupted command does not wait for them."""
     try:
         yield
