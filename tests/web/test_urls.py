@@ -30,7 +30,7 @@ def test_the_url_is_a_link_with_its_last_result(page: Page, site: Site, route: s
     expect(page.locator(".status-headline").first).to_contain_text("shop.example.org does not answer")
     expect(page.locator(".status-headline .ok")).to_have_count(0)
     expect(page.locator(".domain-history summary")).to_contain_text("1 outage")
-    expect(page.locator(".strip .was-release")).to_have_count(1)
+    expect(page.locator(".domain-history li:has(.was-release)")).to_contain_text(["generation 2", "generation 1"])
     stack = site.view("stack/shop")
     assert [(url.service, url.state) for url in stack.urls] == [("shop_api", "failing")]
     assert_usable_in_all_looks(page)
