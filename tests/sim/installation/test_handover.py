@@ -19,7 +19,7 @@ from skep.cli.install import machines, source
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.source import Handover
-from skep.cli.install.stacks.options import NO_OPTIONS
+from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.terminal import Terminal
 from skep.installation.surroundings import Preview
 from skep.model.commit import CommitStack
@@ -150,7 +150,7 @@ def test_a_pull_rolls_out_a_moved_tag_beside_the_source(synced: Team) -> None:
     site.sim.world.registry["web:1"] = digest
     for node in site.site.swarm.nodes.values():
         node.host.images["web:1"] = digest
-    leader = replace(synced.leader(), pull=True)
+    leader = replace(synced.leader(), options=StackOptions(pull=Pull.TOO))
     preview = leader.preview(SERVERS, [], [A, B, C], is_final=True)
     assert preview.content_differs
     assert "deploy again, because of --pull" in preview.sections["Stacks"][0]
