@@ -36,7 +36,8 @@ services:
 volumes: {db: {}, maria: {}}
 """
 PSQL = ("psql", "postgres://postgres:sesame@localhost:5432", "-qtA", "-vON_ERROR_STOP=1")
-RELAYS = "grep -lsaE 'dial-stdi[o]|tail.--pi[d]' /proc/[0-9]*/cmdline || true"
+RELAYS = "grep -lsaE 'tcp://.*dial-stdi[o]|tail.--pi[d]' /proc/[0-9]*/cmdline || true"
+"""Lists the processes of forwards. skep's server also runs `dial-stdio` there, but to the Engine's socket."""
 
 
 def test_database_clients_reach_unpublished_ports(laptop: Laptop) -> None:
