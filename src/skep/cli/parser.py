@@ -208,7 +208,7 @@ class TableGroup(click.Group):
 
 
 class RootGroup(TableGroup):
-    """`skep` itself, whose help fits one screen."""
+    """The top-level command, whose help fits one screen."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Describe the daily commands and only name the others, unless --help-all was given."""
