@@ -53,6 +53,7 @@ MARK = "Zq7X"
 
 ROUTES = [route for route in VIEWER_ROUTES if route not in ("GET /v1/openapi.json", "GET /v1/source")]
 """That document knows no spec, and takes a second to build. These servers have no source."""
+QUERIES = {"/v1/charts": b"kind=service&id=web"}
 
 
 def marker(name: str, revision: int) -> str:
@@ -213,7 +214,8 @@ async def as_viewer(app: ASGIApp, path: str) -> tuple[int, str]:
         sent.append(message)
 
     state = {"peer": "eve", "may_change": False, "stop": asyncio.Event()}
-    scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": [], "state": state}
+    query = QUERIES.get(path, b"")
+    scope = {"type": "http", "method": "GET", "path": path, "query_string": query, "headers": [], "state": state}
     answering = asyncio.ensure_future(app(scope, inbox.get, send))
     await asyncio.wait([answering], timeout=2)
     inbox.put_nowait({"type": "http.disconnect"})
