@@ -50,7 +50,7 @@ def test_a_refused_stack_holds_back_no_repair_or_rebuild(folder: Folder) -> None
     assert "dnsrr" in run_skep("install", "prod", "--dry-run", "--adopt").err
     assert PAST_THE_FILES in run_skep("install", "prod", "--dry-run", "--restore").err
     folder.save_marker(replace(folder.marker, swarm_id="known"))
-    assert PAST_THE_FILES in refusal(folder)
+    assert PAST_THE_FILES in refusal(folder, "Site: prod\n")
 
 
 def test_an_adopted_swarm_may_have_its_own_proxy(folder: Folder) -> None:
@@ -60,7 +60,7 @@ def test_an_adopted_swarm_may_have_its_own_proxy(folder: Folder) -> None:
 
 def test_an_external_object_that_a_new_swarm_lacks_is_a_warning(folder: Folder) -> None:
     write_stacks(folder, shop=web("secrets: [key]") + "secrets: {key: {external: true}}")
-    assert PAST_THE_FILES in refusal(folder)
+    assert PAST_THE_FILES in refusal(folder, "Site: prod\n")
     lines = plan_stacks(None, read_stacks(folder, Secrets.unlock(folder)), is_new=True).lines
     assert "Warning: no stack defines the external secret key" in lines[-1]
 
