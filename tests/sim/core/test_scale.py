@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from skep.controller.charts import sampler
 from skep.controller.control_plane import ControlPlane
 from skep.controller.loop import rounds
 from skep.controller.status.views import ViewCache
@@ -65,10 +66,16 @@ def test_a_resync_lists_each_engine_once(nodes: int) -> None:
 
 def test_a_resync_lists_a_swarm_by_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rounds, "PAGE", 10)
+    monkeypatch.setattr(sampler, "FIRST_SAMPLE_S", 2 * RESYNC_S)  # the charts' calls are no part of a resync
     cluster = played(resync, 21, swarm=True)
     assert (cluster.calls["services"], cluster.calls["tasks"], cluster.stored["writes"]) == (3, 3, 0)
     assert cluster.calls["secret_ids"] == 1
     assert cluster.calls["info"] < 10
+
+
+def test_samples_for_charts_cost_no_info_call_per_workload() -> None:
+    small, large = played(resync, 2, swarm=True), played(resync, 21, swarm=True)
+    assert large.calls["info"] == small.calls["info"]
 
 
 @both_kinds
