@@ -1,5 +1,6 @@
 """Reads a command line with Click, by the command table: help, usage errors and shell completion."""
 
+from difflib import get_close_matches
 from typing import Any, NoReturn
 
 import click
@@ -204,7 +205,8 @@ class TableGroup(click.Group):
             if not self._path and any(row.path == ("stack", error.command_name) for row in COMMANDS):
                 ctx.fail(f"{error.message} For a stack, run `skep stack {error.command_name}`.")
             names = [name for name in self._rows if name != "down"]  # too destructive to suggest
-            raise click.NoSuchCommand(error.command_name, possibilities=names, ctx=ctx) from error
+            closest = get_close_matches(error.command_name, names, n=1)
+            raise click.NoSuchCommand(error.command_name, possibilities=closest, ctx=ctx) from error
 
 
 class RootGroup(TableGroup):
