@@ -76,7 +76,7 @@ def prepare_application(site: Site) -> Application:
     """Provide all that the first release needs. The volumes will be on the site's `data_host`."""
     application = Application(site, _read("compose.yaml"))
     shutil.copytree(FILES / "application" / "source", application.source)
-    for build in (_build_base, _build_redis):
+    for build in (build_base, _build_redis):
         site.internet.publish(build(site.laptop.network.engine))
     site.laptop.add_buildx()
     site.point(API_DOMAIN)
@@ -88,7 +88,7 @@ def _read(file: str) -> dict[str, Any]:
     return YAML(typ="safe").load(FILES / "application" / file)
 
 
-def _build_base(engine: HostEngine) -> str:
+def build_base(engine: HostEngine) -> str:
     """Import an image with psql, and with the Perl that each Debian and Ubuntu has."""
     perl = Path("/usr/bin/perl")
     modules = (path for path in Path("/usr/lib").glob("*/perl-base/**/*") if path.is_file())

@@ -1,0 +1,100 @@
+"""The README's example: its Compose file and commands, and the code that a reader brings along."""
+
+import hashlib
+import re
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.e2e.laptop import Laptop
+from tests.e2e.site.application import build_base
+from tests.e2e.site.installation import DOMAIN, FILES
+from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, Internet
+from tests.e2e.site.pages import DOCS, Command, section, steps
+from tests.engines.git import commit
+
+INIT, _CD, STACK, SET_PASSWORD, INSTALL, DEPLOY, *DAILY_WORK = steps((DOCS.parent / "README.md").read_text())
+_REPOSITORY = section("data.md", "Set up a repository")
+"""The README links to these steps."""
+_ASKING = ("skep install", "skep deploy")
+
+
+@dataclass(frozen=True)
+class Example:
+    """A reader of the README, whose hosts are those of the laptop."""
+
+    laptop: Laptop
+    outside: Internet
+
+    @property
+    def source(self) -> Path:
+        return self.laptop.network.home / "shop"
+
+    def prepare(self) -> None:
+        """Provide the code in its first version, its base image, buildx and the DNS record."""
+        shutil.copytree(FILES / "readme", self.source)
+        for name in ("serve", "orders", "uploads"):
+            shutil.copy(FILES / "app" / name, self.source)
+        self._commit("1")
+        self.outside.publish(build_base(self.laptop.network.engine))
+        self.laptop.add_buildx()
+        for host in self.laptop.hosts:
+            self.outside.give_authority(host)
+        self.outside.point(DOMAIN, self.laptop.hosts[0].address)
+        self.laptop.variables["no_proxy"] = DOMAIN
+
+    def install(self, stack: str = STACK.text) -> str:
+        """Follow the README as far as the install, and return the output of that."""
+        self.type(INIT)
+        for line in re.findall(r"^    (\S.*)$", _REPOSITORY, re.MULTILINE):
+            self.type(Command(line))
+        [settings] = steps(_REPOSITORY)
+        self.laptop.write("skep.toml", self._with_own_values(settings.text), append=True)
+        self.laptop.write(STACK.path, self._with_own_values(stack))
+        self.type(SET_PASSWORD)
+        return self.type(INSTALL)
+
+    def release(self, version: str) -> str:
+        """Change the code, and deploy it."""
+        self._commit(version)
+        return self.type(DEPLOY)
+
+    def type(self, command: Command) -> str:
+        """Run a command, which must succeed and print the lines that the README shows. Returns its output."""
+        line = self._with_own_values(command.line.partition("  #")[0])
+        if line.startswith(_ASKING):
+            line += " --yes"
+        done = self.laptop.call("sh", "-c", line, KEY_ID=S3_USER, SECRET_KEY=S3_KEY)
+        assert done.returncode == 0, done
+        assert command.missing_from(done.stdout.replace("example.test", "example.org")) == []
+        return done.stdout + done.stderr
+
+    def buy(self, number: int) -> str:
+        """Store a row and an upload over HTTPS. Returns the version of the code that has answered."""
+        self._ask("POST", f"/cgi-bin/uploads?{number}", _upload(number))
+        return self._ask("POST", f"/cgi-bin/orders?{number}", b"")
+
+    def check_purchases(self, *numbers: int) -> None:
+        """The site has exactly these rows and uploads."""
+        assert set(self._ask("GET", "/cgi-bin/orders").split()) == set(map(str, numbers))
+        uploads = {f"{hashlib.sha256(_upload(number)).hexdigest()}  {number}" for number in numbers}
+        assert set(self._ask("GET", "/cgi-bin/uploads").splitlines()) == uploads
+
+    def _ask(self, method: str, path: str, body: bytes | None = None) -> str:
+        status, text = self.outside.ask(DOMAIN, method, path, body)
+        assert status == 200, text
+        return text
+
+    def _commit(self, version: str) -> None:
+        (self.source / "release").write_text(f"{version}\n")
+        commit(self.source, f"Release {version}")
+
+    def _with_own_values(self, text: str) -> str:
+        logins = "".join(f" admin@{host.address}" for host in self.laptop.hosts)
+        text = re.sub(r"( admin@192\.0\.2\.\d+)+", logins, text)
+        text = text.replace("https://s3.example.org", S3_URL).replace("YOUR_EMAIL", "ops@example.org")
+        return text.replace("example.org", "example.test")
+
+
+def _upload(number: int) -> bytes:
+    return f"Picture {number}".encode()
