@@ -1,4 +1,4 @@
-"""From a changed line to the new version's answers on three hosts: `skep install --build`, against Docker by hand.
+"""From a changed line to the new version's answers on three hosts: `skep deploy`, against Docker by hand.
 
 Run with `.venv/bin/python -m bench.builds [ROUNDS] [--megabytes N]`. Both sides build the same Dockerfile, whose base
 has 100 MB of random data, and update a global service with Docker's default pace. By hand, the laptop runs
@@ -84,7 +84,7 @@ def set_up(computer: Laptop) -> None:
 
 def with_skep(computer: Laptop, _version: str) -> None:
     """The one command."""
-    computer.install("--build")
+    computer.skep("deploy", "shop", "--yes")
 
 
 def by_hand(computer: Laptop, version: str) -> None:

@@ -8,6 +8,7 @@ With a directory, it also saves every screen there: light and dark, at desktop a
 import json
 import os
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product
@@ -27,6 +28,8 @@ IMAGES = Path(__file__).parents[1] / "docs" / "images"
 SCREENS = ("overview", "service/shop_db", "stack/shop", "data", "source")
 OTHER_DOMAIN = "www.example.test"
 SETTLE_MS = 3000
+CHARTED_S = 600
+"""Long enough for the charts to get two more samples."""
 LIMITS = {"web": {"cpus": "1", "memory": "256M"}, "uploads": {"memory": "128M"}, "db": {"cpus": "2", "memory": "512M"}}
 
 
@@ -76,17 +79,22 @@ def opened_page(admin: Laptop) -> Iterator[Page]:
             yield page
 
 
+def show(page: Page, screen: str) -> None:
+    """Go to a screen."""
+    page.evaluate("(screen) => location.hash = `#/${screen}`", screen)
+
+
 def take(page: Page, screen: str, path: Path, *, is_dark: bool = False, is_whole: bool = False) -> None:
     """Save one screen."""
     page.emulate_media(color_scheme="dark" if is_dark else "light")
-    page.evaluate("(screen) => location.hash = `#/${screen}`", screen)
+    show(page, screen)
     page.wait_for_timeout(SETTLE_MS)
     page.screenshot(path=path, full_page=is_whole)
 
 
 def take_all(page: Page) -> None:
-    """Wait for the measurements and for the problem of the last commit."""
-    expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
+    """Save the screens of the healthy site, once it has been measured."""
+    expect(page.locator(".problem")).to_have_count(0)
     expect(page.locator(".domain .icon.ok")).to_have_count(2)
     expect(page.locator(".matrix")).not_to_contain_text("?")
     take(page, "overview", IMAGES / "web-overview.png")
@@ -111,18 +119,21 @@ def take_top(admin: Laptop) -> None:
 
 
 def main() -> None:
-    """Deploy, back up and drill the shop. Then push a release before its image is built."""
+    """Deploy, back up and drill the shop. For `skep top`, push a release before its image is built."""
     os.environ["FONTCONFIG_FILE"] = str(Path(__file__).absolute().with_name("fonts.conf"))
     with host_engine() as engine, laptop(engine) as admin, installed_site(admin) as site, gitea(engine) as server:
         deploy_from_git(site, server)
         with visiting(site) as customers:
             customers.await_served("2")
+            time.sleep(CHARTED_S)
             admin.skep("stack", "backup", "shop", "--wait")
             admin.skep("stack", "drill", "shop", "--wait")
-            write_shop(site, 3)
-            server.push(admin.folder, "Add gift cards")
             with opened_page(admin) as page:
                 take_all(page)
+                write_shop(site, 3)
+                server.push(admin.folder, "Add gift cards")
+                show(page, "overview")
+                expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
                 take_top(admin)
 
 
