@@ -35,7 +35,7 @@ def test_each_domain_says_through_how_many_proxies_it_answers():
             serving(domain("blog.test")),
         ]
     ) == [
-        "Domains: 4 of 4 answer",
+        "Domains: 4 of 4 up",
         "  new.test   answers through 1 of 1 proxy, not yet through DNS",
         "  x.test     answers through 1 of 2 proxies, not yet through DNS",
         "  blog.test  answers",
@@ -53,7 +53,7 @@ def test_dead_domains_come_first_and_share_their_cause_and_advice():
             serving(domain("c.test", "failing", advice="Look.", **dead), domain("d.test", "failing", **dead)),
         ]
     ) == [
-        "Domains: 1 of 4 answers",
+        "Domains: 1 of 4 up",
         "  b.test  does not answer: HTTP 502",
         "  c.test  does not answer: HTTP 502",
         "  d.test  does not answer: HTTP 502",
@@ -67,7 +67,7 @@ def test_dead_domains_come_first_and_share_their_cause_and_advice():
 def test_dns_that_leads_to_no_working_proxy_names_the_hosts_that_have_one():
     view = serving(domain("shop.test", "failing", proxies=proxies(False, True, True), throughDns="failing"))
     assert domain_lines([view]) == [
-        "Domains: 0 of 1 answers",
+        "Domains: 0 of 1 up",
         "  shop.test  does not answer through DNS, but through 2 of 3 proxies",
         "  Proxy: no answer through n1 (10.0.0.1): timed out",
         "  DNS: leads to no working proxy. These hosts have one: n2 (10.0.0.2), n3 (10.0.0.3)",

@@ -59,7 +59,7 @@ def status_lines(view: KeyView, capsys: pytest.CaptureFixture[str], monkeypatch:
 
 def test_status_begins_with_the_domains_and_gives_their_advice_once(capsys, monkeypatch):
     lines = status_lines(web(misdirected("a.test"), misdirected("b.test")), capsys, monkeypatch)
-    assert lines[0] == "Domains: 0 of 2 answer"
+    assert lines[0] == "Domains: 0 of 2 up"
     assert lines[lines.index("") - 1].startswith("  Last outage: shop.test, from ")
     assert sum(ADVICE in line for line in lines) == 1
     assert [line.split()[4] for line in lines if line.startswith("web ")] == ["Degraded"]

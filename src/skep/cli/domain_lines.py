@@ -134,11 +134,11 @@ def domain_lines(views: Iterable[View]) -> list[str]:
 
 
 def summary(found: Sequence[Domain]) -> str:
-    """How many of the domains answer, such as `2 of 3 answer`."""
+    """How many of the domains are up, such as `2 of 3 up`."""
     if all(domain.state == "paused" for domain in found):
         return "not probed"
     answering = sum(domain.state == "answering" for domain in found)
-    return f"{answering} of {len(found)} {'answers' if 1 in (answering, len(found)) else 'answer'}"
+    return f"{answering} of {len(found)} up"
 
 
 def verdict(found: Sequence[Domain]) -> str:

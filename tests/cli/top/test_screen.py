@@ -138,7 +138,7 @@ def test_countdowns(left_s: float, text: str) -> None:
 
 def test_the_verdict_hides_no_unreadable_cluster_or_urgent_problem() -> None:
     user = User(replace(healthy(), problems=PROBLEMS))
-    assert "All 6 services are at their count, but 1 problem needs you" in user.text
+    assert "All 6 services are ready, but 1 problem needs you" in user.text
     user.receive(change(clusters=(ClusterSummary("prod", "swarm", 3, 3, 1, stale=True),)))
     assert "The state of 6 of 6 services is unknown" in user.text
     assert "may fail" not in user.text

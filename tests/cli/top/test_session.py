@@ -128,6 +128,6 @@ def test_a_missing_server_is_an_ordinary_error(tmp_path: Path) -> None:
 def test_a_pipe_gets_plain_text_or_json(server: ScriptedServer) -> None:
     shell = Shell(server.path)
     text = shell.skep("top").out
-    assert text.startswith("3 of 6 services are not at their count\n")
+    assert text.startswith("3 of 6 services are not ready\n")
     assert ESC not in text
     assert json.loads(shell.skep("top", "-o", "json").out) == as_json(troubled())

@@ -79,7 +79,7 @@ def test_a_good_release_says_what_it_waits_for(site: Site, capsys: pytest.Captur
     capsys.readouterr()
     assert site.release("2") == DEPLOYED
     assert "checking for 15s that it does not crash" in capsys.readouterr().err
-    assert site.last_lines().startswith(f"Domains: 1 of 1 answers\n  {DOMAIN}  answers through 1 of 1 proxy")
+    assert site.last_lines().startswith(f"Domains: 1 of 1 up\n  {DOMAIN}  answers through 1 of 1 proxy")
 
 
 def test_an_unchanged_service_is_not_watched(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
@@ -98,7 +98,7 @@ def test_a_bad_release_is_taken_back(site: Site, version: str, cause: str, repli
     assert cause in failure.splitlines()[0]
     assert failure.startswith("stack/shop was rolled back, because generation 2 failed: service web: ")
     assert "After the rollback" not in failure  # the install's own lines have the verdict
-    assert site.last_lines().startswith("Domains: 1 of 1 answers")
+    assert site.last_lines().startswith("Domains: 1 of 1 up")
     assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
 
 
@@ -162,7 +162,7 @@ def test_a_domain_without_dns_fails_no_install(site: Site, capsys: pytest.Captur
     site.sim.url_probes.is_trusted = False
     assert site.release("1") == DEPLOYED
     assert f"for the first certificate of {DOMAIN}" in capsys.readouterr().err
-    assert site.last_lines().startswith(f"Domains: 0 of 1 answers\n  {DOMAIN}  does not answer")
+    assert site.last_lines().startswith(f"Domains: 0 of 1 up\n  {DOMAIN}  does not answer")
     assert "Point it at" in site.last_lines()
     assert site.release("2") == DEPLOYED
     wait_for(site.laptop, [Goal("stack/shop", 2)], 60)

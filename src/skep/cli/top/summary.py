@@ -89,14 +89,14 @@ def _verdict(overview: Overview, services: Sequence[Item]) -> str:
     short = sum(service["ready"] < service["desired"] and service["cluster"] not in stale for service in services)
     if len(services) == 1:
         name = services[0]["id"]
-        text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}at its count"
+        text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}ready"
     elif short:
-        text = f"{short} of {len(services)} services {'is not at its' if short == 1 else 'are not at their'} count"
+        text = f"{short} of {len(services)} services {'is' if short == 1 else 'are'} not ready"
         text += f", {unknown} unknown" if unknown else ""
     elif unknown:
         text = f"The state of {unknown} of {len(services)} services is unknown"
     elif services:
-        text = f"All {len(services)} services are at their count"
+        text = f"All {len(services)} services are ready"
     else:
         text = "skep manages no services yet" if overview.unmanaged else "No services yet"
     if not short and not unknown and (urgent := urgent_count(overview)):
