@@ -38,7 +38,7 @@ UPDATE_S = 300
 
 def test_the_tutorial_needs_only_skep_and_as_many_commands_as_it_says() -> None:
     commands = [[step.line for step in part if isinstance(step, Command)] for part in (TO_HTTPS, TO_BACKUP)]
-    assert list(map(len, commands)) == [4, 5]
+    assert list(map(len, commands)) == [6, 5]
     assert [line for part in commands for line in part if not re.fullmatch(r"(skep|cd) [^;|&]+", line)] == []
 
 
@@ -88,6 +88,8 @@ class Reader:
             self.laptop.folder_name = Path(command.split()[1]).name
             return ""
         secrets = {
+            "skep env set feeds POSTGRES_PASSWORD": f"{SECRET_PREFIX}database",
+            "skep env set feeds ADMIN_PASSWORD": PASSWORD,
             "skep secret set alerts": self.outside.alerts.url,
             "skep secret set backup-password": restic.PASSWORD,
         }
@@ -134,8 +136,6 @@ class Reader:
             "YOUR_EMAIL": "ops@example.test",
             "KEY_ID": S3_USER,
             "SECRET_KEY": S3_KEY,
-            "FIRST_PASSWORD": f"{SECRET_PREFIX}database",
-            "SECOND_PASSWORD": PASSWORD,
         }
         for example, value in values.items():
             text = text.replace(example, value)
@@ -168,7 +168,11 @@ def test_the_tutorial_leads_to_a_site_that_outlives_its_hosts(laptop: Laptop, ou
             eventually(lambda: laptop.call("skep", "stack", "wait", "feeds", "drill").returncode, 0, poll_s=3)
             reader.follow(PROOF)
         assert DAILY_WORK
+        [database] = containers(laptop, "feeds_db")
+        [web] = containers(laptop, "feeds_web")
         reader.follow(DAILY_WORK)
+        assert containers(laptop, "feeds_db") == [database]
+        assert containers(laptop, "feeds_web") != [web]
         assert outside.told("problems") == []
         with phase("tutorial: a lost host"):
             replace_data_host(reader)
@@ -241,15 +245,22 @@ def problems(laptop: Laptop) -> set[tuple[str, str]]:
     return {(one["name"], one["reason"]) for one in json.loads(output)["problems"]} if output else {("skep", errors)}
 
 
+def containers(laptop: Laptop, service: str) -> list[str]:
+    """The IDs of the service's running containers, on the hosts of the real site."""
+    of_service = f"--filter=label=com.docker.swarm.service.name={service}"
+    return [one for host in laptop.hosts[:3] for one in host.docker("ps", "--quiet", of_service).split()]
+
+
 def told_of_feeds(outside: Internet) -> list[str]:
     return [event["reason"] for event in outside.told("events") if event["key"] == "stack/feeds"]
 
 
 def publish_miniflux(outside: Internet) -> None:
-    """Debian's program, with the settings of its makers' image."""
+    """Debian's program, which may be older than the page's tag, with the settings of its makers' image."""
+    [image] = re.findall(r"image: (miniflux/\S+)", PAGE)
     entries = program_entries(debian.programs("miniflux") / "miniflux")
     settings = ("ENV PATH=/usr/bin:/bin LISTEN_ADDR=0.0.0.0:8080", "USER 65534", 'CMD ["/usr/bin/miniflux"]')
-    outside.publish(outside.network.engine.import_image("miniflux/miniflux:2.2.6", entries, *settings))
+    outside.publish(outside.network.engine.import_image(image, entries, *settings))
 
 
 def add_category(outside: Internet, title: str) -> None:
