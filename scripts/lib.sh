@@ -200,10 +200,16 @@ missing_test_packages() {
   has sshd || echo openssh-server
 }
 
+missing_check_packages() {
+  has git || echo git
+  has shellcheck || echo shellcheck
+  has npm || echo npm
+}
+
 # For the checks, and for all parts of the tests but the virtual machine.
 missing_dev_packages() {
   missing_test_packages
-  has shellcheck || echo shellcheck
+  missing_check_packages
   has etcd || echo etcd-server
   has mmdebstrap || echo mmdebstrap
   has vagrant || echo vagrant
@@ -213,7 +219,6 @@ missing_dev_packages() {
   has pipx || echo pipx
   has mkfs.xfs || echo xfsprogs
   has mkfs.btrfs || echo btrfs-progs
-  has npm || echo npm
   has docker-registry || echo docker-registry
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
 }
