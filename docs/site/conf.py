@@ -21,7 +21,7 @@ project = "skep"
 [release] = re.findall(r'__version__ = "(.+)"', (_ROOT / "src/skep/__init__.py").read_text())
 extensions = ["myst_parser"]
 root_doc = "README"
-include_patterns = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "docs/**.md", "examples/**.md"]
+include_patterns = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**.md", "examples/**.md"]
 exclude_patterns = [".*", "build", "node_modules"]
 myst_heading_anchors = 6
 smartquotes = False  # would turn the -- of a flag into a dash
