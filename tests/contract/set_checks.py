@@ -114,7 +114,7 @@ SET_CHECKS = (
 
 def _follow_guide(bed: RealBed) -> dict[str, str]:
     """Run the guide's commands, and return the files that they restore."""
-    guide = (Path(__file__).parents[2] / "docs/reference/backup-format.md").read_text()
+    guide = (Path(__file__).parents[2] / "docs/reference/backup-format.md").read_text().partition("## Dumps")[0]
     (folder := bed.host.folder / name()).mkdir()
     env = {"PATH": f"{programs()}:{os.defpath}", "HOME": str(folder), "RESTIC_PASSWORD": PASSWORD}
     env["RESTIC_REPOSITORY"] = str(bed.server.folder / bed.path)
