@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 GUIDE = (ROOT / "docs" / "domains.md").read_text()
 DNS_CHALLENGE = "A DNS challenge"
-OWN_CERTIFICATE = "A certificate of your own"
+OWN_CERTIFICATE = "Custom certificates"
 ZONE = "home.test"
 SHOP = f"shop.{ZONE}"
 WIKI = "wiki.lan"
