@@ -77,16 +77,18 @@ class VolumeUseBody(Body):
 
 class FolderBody(Body):
     """The stacks of an installation's folder, which show whether one was renamed. stacks: those that were read. They
-    keep data in the uses, and mounted has all of their volumes. unread: further stacks, which stay as they are."""
+    keep data in the uses, and mounted has all of their volumes. unread: further stacks, which stay as they are.
+    invalid: those of them whose files have errors."""
 
     stacks: _Names = Field(default_factory=list)
     uses: list[VolumeUseBody] = Field(default_factory=list, max_length=_LISTED_MAX, fail_fast=True)
     mounted: _Names = Field(default_factory=list)
     unread: _Names = Field(default_factory=list)
+    invalid: _Names = Field(default_factory=list)
 
     def parsed(self) -> FolderVolumes:
         uses = tuple(VolumeUse(use.volume, use.stack, use.mount, use.path) for use in self.uses)
-        return FolderVolumes(tuple(self.stacks), uses, tuple(self.mounted), tuple(self.unread))
+        return FolderVolumes(tuple(self.stacks), uses, tuple(self.mounted), tuple(self.unread), tuple(self.invalid))
 
 
 class SenderBody(Body):

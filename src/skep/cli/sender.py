@@ -20,7 +20,8 @@ def sender_body(sender: Sender) -> dict[str, object]:
 
 def _folder_body(folder: FolderVolumes) -> dict[str, object]:
     uses = [{"volume": use.volume, "stack": use.stack, "mount": use.mount, "path": use.path} for use in folder.uses]
-    return {"stacks": folder.stacks, "uses": uses, "mounted": folder.mounted, "unread": folder.unread}
+    invalid = {"invalid": folder.invalid} if folder.invalid else {}
+    return {"stacks": folder.stacks, "uses": uses, "mounted": folder.mounted, "unread": folder.unread, **invalid}
 
 
 def post_by_hand(post: Callable[[Mapping[str, Any]], Any], body: Mapping[str, Any], root: Path | None) -> Any:

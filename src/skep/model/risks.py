@@ -22,6 +22,8 @@ class RiskKind(Enum):
 
     VOLUME_REPLACED = auto()
     """A volume with data gives way to an empty one."""
+    VOLUME_MAYBE_MOVED = auto()
+    """The same may be true, but the stack with the data has errors, so its files do not tell."""
     BACKED_UP_VOLUME_DROPPED = auto()
     """A backed-up volume goes out of use, and an empty one starts in another place."""
     VOLUME_UNUSED = auto()
@@ -65,12 +67,14 @@ class FolderVolumes:
 
     stacks: the stacks that were read. They keep data in the `uses`, and `mounted` has all of their volumes.
     unread: further stacks, which count as staying as they are.
+    invalid: those of the `unread` whose files have errors. They may have given up a volume.
     """
 
     stacks: tuple[str, ...] = ()
     uses: tuple[VolumeUse, ...] = ()
     mounted: tuple[str, ...] = ()
     unread: tuple[str, ...] = ()
+    invalid: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

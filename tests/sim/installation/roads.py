@@ -18,10 +18,12 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks import deploys
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
+from skep.installation.stack_files import folder_files
 from skep.model.commit import CommitStack
 from skep.model.installed import ExpectedServers, RepositoryAccess
 from skep.model.restic import HELPER_IMAGE
 from skep.model.risks import Road
+from skep.specs.compose.folder import read_folder
 from tests.fakes.restic import REPOSITORY
 from tests.sim.controller import managers
 from tests.sim.installation.test_folder_stacks import Laptop
@@ -88,9 +90,14 @@ class Roads:
         """Push the folder, and run `skep source sync`."""
         site = self.site
         commit = site.git.push()
-        stacks = {stack.spec.name: CommitStack(stack.file, stack.spec, stack.mark) for stack in self.laptop.read()}
+        read, errors = read_folder(
+            folder_files(self.laptop.folder, self.laptop.secrets), self.laptop.folder.marker.name
+        )
+        stacks = {stack.spec.name: CommitStack(stack.file, stack.spec, stack.mark) for stack in read}
         defaults = self.laptop.folder.marker.defaults
-        site.git.commits[commit] = replace(site.git.commits[commit], stacks=stacks, defaults=defaults)
+        site.git.commits[commit] = replace(
+            site.git.commits[commit], stacks=stacks, unreadable=errors, defaults=defaults
+        )
         await site.core.installation.servers.expect(ExpectedServers(setup=site.git.setup, defaults=defaults.name))
         known = len(site.core.event_log.since(0, "source/managers"))
         state = await site.sync()

@@ -82,6 +82,18 @@ def test_a_volume_that_comes_from_a_skipped_stack_is_blocked(site: Roads) -> Non
     assert "store_web" not in site.site.images()
 
 
+def test_a_volume_that_may_come_from_a_stack_with_errors_is_blocked(site: Roads) -> None:
+    store = stack("data:/data", name="store")
+    site.start(Road.INSTALL, DATA)
+    site.write({"shop": {"services": 7}, **store})
+    told = failure(site, "store")
+    assert "store_data would start empty" in told
+    assert "Fix the errors in stacks/shop" in told
+    assert "store_web" not in site.site.images()
+    site.write({**DATA, **store})
+    success(site, "store")
+
+
 def test_a_repository_that_no_install_has_opened_blocks_its_stacks(site: Roads) -> None:
     site.write({**stack("data:/data", top=BACKED_UP), **WIKI})
     secrets = dict.fromkeys(REPOSITORY.secrets.values(), b"new")
@@ -99,7 +111,7 @@ def test_a_source_that_only_the_servers_have_is_not_bypassed(roads: Roads) -> No
 
 @pytest.mark.slow
 def test_other_stacks_stay_and_their_errors_stop_nothing(site: Roads) -> None:
-    site.start(Road.INSTALL, {**WIKI, **stack("data:/data", name="broken"), **stack(name="gone")})
+    site.start(Road.INSTALL, {**WIKI, **stack("files:/files", name="broken"), **stack(name="gone")})
     site.write({**DATA, **stack("", "web:2", name="wiki"), "broken": {"services": 7}})
     told = success(site, "shop")
     assert site.laptop.steps == ["deploy shop", "ready shop"]

@@ -256,3 +256,11 @@ def test_an_older_server_plans_and_an_older_install_is_blocked(roads: Roads, mon
     blocked = roads.send(Road.INSTALL, ON_17)
     assert warnings(roads.laptop.plan(), UNREADABLE)
     assert warnings(roads.accept(blocked), UNREADABLE)
+
+
+def test_a_push_blocks_a_volume_that_may_leave_a_stack_with_errors(roads: Roads) -> None:
+    store = stack("data:/data", name="store")
+    roads.start(Road.PUSH, DATA)
+    assert "store_data would start empty" in roads.send(Road.PUSH, {"shop": {"services": 7}, **store}).told
+    assert "store_web" not in roads.site.images()
+    roads.start(Road.PUSH, {**DATA, **store})

@@ -73,7 +73,7 @@ class ApiRelease:
         warnings = self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds_of(self.chosen)))
         self._plan = plan_stacks(self._client, self.stacks, self.options)
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in self.stacks})
-        notes = (f"stack/{plain(name)}: skipped. It has errors, so its volumes count as unchanged" for name in unread)
+        notes = (f"stack/{plain(name)}: skipped. It has errors" for name in unread)
         return Preview({"Stacks": [*self._plan.lines, *notes, *warnings]}, content_differs=self._plan.has_work)
 
     def _require_installed(self) -> None:

@@ -25,7 +25,7 @@ class SourceVolumes:
     def folder(self, record: SourceRecord, commit: Commit, states: StackStates) -> FolderVolumes:
         """The volumes that the commit wants. It says nothing about the stacks that the source does not follow."""
         stacks = {name: workloads_of(stack.spec, self.cluster) for name, stack in commit.stacks.items()}
-        return folder_volumes(stacks, unread=[*commit.unreadable, *(states.keys() - followed_stacks(record, states))])
+        return folder_volumes(stacks, unread=states.keys() - followed_stacks(record, states), invalid=commit.unreadable)
 
     async def swap(self, record: SourceRecord, commit: Commit, states: StackStates) -> VolumeSwap:
         """The swap that blocks stacks of the commit. Call this before the commit is `accepted`."""

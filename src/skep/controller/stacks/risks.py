@@ -14,12 +14,21 @@ from skep.model.doctor import AnonymousMount
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import StackSpec
 from skep.model.views import ApplyOptions
+from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.stacks.compose_rules import rules_text
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.planner.volumes.real_mounts import LiveContainer, file_risks
-from skep.planner.volumes.swaps import folder_volumes, part_of, swap_risk, swapped_stacks, volume_uses
+from skep.planner.volumes.swaps import (
+    folder_volumes,
+    moves_into,
+    part_of,
+    possible_move_risk,
+    swap_risk,
+    swapped_stacks,
+    volume_uses,
+)
 from skep.specs.canonical import to_json
 
 
@@ -70,7 +79,18 @@ class StackRisks:
             is_told = {use.volume for use in own.dropped} <= {change.volume for change in paths}
             if survey.spec.name in swapped_stacks(own) and not is_told:
                 risks.append(swap_risk(kind, own, lacking))
-        return risks
+        return [*risks, *await self._of_invalid_stacks(survey, folder, volume_uses(running))]
+
+    async def _of_invalid_stacks(
+        self, survey: StackSurvey, folder: FolderVolumes, running: Sequence[VolumeUse]
+    ) -> list[Risk]:
+        """The risk that this stack has if the stacks with errors have given up all of their volumes."""
+        if not folder.invalid:
+            return []
+        worst = replace(folder, unread=tuple(name for name in folder.unread if name not in folder.invalid))
+        swaps = await self.data.swaps(survey.cluster.name, worst, running)
+        moves = moves_into(swaps.get(RiskKind.VOLUME_REPLACED, VolumeSwap()), survey.spec.name, folder.invalid)
+        return [possible_move_risk(moves)] if moves.added else []
 
     async def _of_containers(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
         """The risks of files in anonymous volumes.

@@ -19,6 +19,7 @@ _NOTE = Severity.NOTE
 _COLUMNS = (Road.INSTALL, Road.PUSH, Road.BY_HAND, Road.RECOVERY)
 _TABLE: Mapping[RiskKind, tuple[Severity, Severity, Severity, Severity]] = {
     RiskKind.VOLUME_REPLACED:           (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.VOLUME_MAYBE_MOVED:        (_BLOCK, _BLOCK, _WARN, _WARN),
     RiskKind.BACKED_UP_VOLUME_DROPPED:  (_WARN,  _BLOCK, _WARN, _WARN),
     RiskKind.VOLUME_UNUSED:             (_WARN,  _WARN,  _WARN, _WARN),
     RiskKind.PATH_CHANGED:              (_BLOCK, _BLOCK, _WARN, _WARN),

@@ -7,6 +7,7 @@ import posixpath
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.model.folder import STACKS
 from skep.model.paths import mounted_paths, path_key
 from skep.model.risks import FolderVolumes, Risk, RiskKind
 from skep.model.spec import WorkloadSpec
@@ -37,12 +38,16 @@ def volume_uses(specs: Iterable[WorkloadSpec]) -> list[VolumeUse]:
     return uses
 
 
-def folder_volumes(stacks: Mapping[str, Sequence[WorkloadSpec]], unread: Iterable[str] = ()) -> FolderVolumes:
+def folder_volumes(
+    stacks: Mapping[str, Sequence[WorkloadSpec]], unread: Iterable[str] = (), invalid: Collection[str] = ()
+) -> FolderVolumes:
     """The volumes of a folder, from the workloads of each stack that was read."""
     specs = [spec for workloads in stacks.values() for spec in workloads]
     mounted = {mount.source for spec in specs for mount in spec.mounts if mount.type == "volume" and mount.source}
-    others = {*unread} - stacks.keys()
-    return FolderVolumes(tuple(stacks), tuple(volume_uses(specs)), tuple(sorted(mounted)), tuple(sorted(others)))
+    others = {*unread, *invalid} - stacks.keys()
+    return FolderVolumes(
+        tuple(stacks), tuple(volume_uses(specs)), tuple(sorted(mounted)), tuple(sorted(others)), tuple(sorted(invalid))
+    )
 
 
 # --- Finding
@@ -140,6 +145,11 @@ def part_of(swap: VolumeSwap, stack: str) -> VolumeSwap:
     return _swap_of({new: old for new, old in successors(swap).items() if stack in (new.stack, old.stack)})
 
 
+def moves_into(swap: VolumeSwap, stack: str, origins: Collection[str]) -> VolumeSwap:
+    """The volumes that a stack adds in the place of those of the `origins`."""
+    return _swap_of({new: old for new, old in successors(swap).items() if new.stack == stack and old.stack in origins})
+
+
 def swapped_stacks(swap: VolumeSwap) -> set[str]:
     """The stacks that take part in a swap. Dropped volumes alone make none."""
     return {use.stack for use in (*swap.added, *swap.dropped)} if swap.added else set()
@@ -186,3 +196,15 @@ def swap_risk(kind: RiskKind, swap: VolumeSwap, lacking: Collection[str]) -> Ris
     if renamed := {use.stack for use in swap.dropped if use.stack in lacking}:
         text += f". {removal_advice(renamed)}"
     return Risk(kind, text, accepted_by=tuple(sorted({use.stack for use in swap.added})))
+
+
+def possible_move_risk(swap: VolumeSwap) -> Risk:
+    """The risk of a swap whose dropped volumes belong to stacks with errors."""
+    added = listing([use.volume for use in swap.added])
+    dropped = listing([use.volume for use in swap.dropped])
+    folders = listing(sorted({f"{STACKS}/{use.stack}" for use in swap.dropped}))
+    return Risk(
+        RiskKind.VOLUME_MAYBE_MOVED,
+        f"{added} would start empty, and may be meant to have the data in {dropped}. "
+        f"Fix the errors in {folders}, so that skep can see whether that data stays in use",
+    )

@@ -413,6 +413,7 @@ export interface FolderBody {
   uses?: Array<VolumeUseBody>;
   mounted?: Array<string>;
   unread?: Array<string>;
+  invalid?: Array<string>;
 }
 
 export interface Gap {

@@ -162,7 +162,8 @@ class StackServer:
             return Sender(Road.RECOVERY)
         if options.pull is Pull.ONLY:  # the folder may be behind the source
             return Sender(Road.INSTALL)
-        folder = folder_volumes({stack.spec.name: workloads_in(stack) for stack in self.folder}, unread=options.skipped)
+        read = {stack.spec.name: workloads_in(stack) for stack in self.folder}
+        folder = folder_volumes(read, invalid={*options.skipped} - read.keys())
         builds = [] if options.builds_again else [build for stack in request for build in stack.stack.builds]
         outdated = (f"{build.stack}_{build.service}" for build in builds if options.is_outdated(build))
         return Sender(Road.INSTALL, folder, tuple(outdated))
