@@ -1,8 +1,9 @@
 """The installation's folder of a recording, beside its key. Only `DELIVERED` run: the others would call out."""
 
 import json
+import shutil
 import time
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import trustme
@@ -12,6 +13,7 @@ from skep.installation.builds.builder import keys_digest
 from skep.installation.certificates import InstalledCertificates, record_revocation, revoked_names
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
+from skep.installation.key_rotation import plan_rotation, rotate
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import read_settings
@@ -27,11 +29,15 @@ DELIVERED = ("diary", "notes")
 BUILD = BuildRecord(
     "b20260102-030405-0a0b0c0", "c" * 40, False, "0123456789abcdef", "192.0.2.11", "2026-01-02T03:04:05Z"
 )
+CHECKED_BUILD = replace(BUILD, ignored=("dist/app.js",), healthcheck=True)
+UNROTATED = "unrotated"
+"""A copy of the folder from before the rotation of its key, which raises the format. It lacks the `STACK_FILES`."""
 
 CENTURY_DAYS = 36_500
 
 TOP_SETTINGS = """\
 builder = "192.0.2.12"
+firewall_allow = ["10.1.0.0/24", "2001:db8::1"]
 tls_listen = ":2476"
 """
 SETTINGS = """
@@ -82,14 +88,23 @@ volumes:
 NOTES = """\
 x-skep:
   compose: true
-  backup: {to: second, before_release: without-stop}
+  backup: {to: second, before_release: auto}
 services:
   web:
     build: {context: ../../../notes, args: {RELEASE: "1"}}
     stop_grace_period: 1s
     deploy: {endpoint_mode: dnsrr}
     labels: {password: "${PASSWORD}"}
-    volumes: [./uploads:/uploads, ./app.ini:/etc/app.ini:ro, ../../secrets/password.age:/etc/password:ro]
+    volumes:
+      - ./uploads:/uploads
+      - ./app.ini:/etc/app.ini:ro
+      - ./conf.d:/etc/conf.d
+      - ../../secrets/password.age:/etc/password:ro
+  migrate:
+    image: skep/web:1
+    entrypoint: [sh, -c, "echo done"]
+    restart: "no"
+    deploy: {endpoint_mode: dnsrr}
   db:
     image: postgres:17
     deploy: {endpoint_mode: dnsrr}
@@ -117,6 +132,25 @@ networks:
   back: {driver: bridge}
 """
 """A Compose file with the keys that an installation reads in a way of its own."""
+ADAPTED = """\
+x-skep: {compose: true}
+services:
+  web:
+    build: ../../../adapted
+    image: adapted
+    hostname: web
+    ports: ["80:8080", "2222:22"]
+    security_opt: [no-new-privileges, seccomp=unconfined, apparmor=unconfined, "label=type:web_t"]
+    volumes: [/etc/timezone:/etc/timezone:ro]
+    x-skep: {domain: adapted.example.org, port: 8080}
+  worker:
+    image: adapted
+  cache:
+    image: redis:8
+    ports: ["6379:6379"]
+    healthcheck: {test: redis-cli -h cache ping}
+"""
+"""A Compose file that the new defaults adapt to a Swarm."""
 WITH_FILES = stack_file(
     {"image": "app:${TAG}", "configs": ["ca"], "x-skep": {"url": "https://shop.example.org", "ca_file": "ca.pem"}},
     configs={"ca": {"file": "ca.pem"}},
@@ -132,10 +166,13 @@ def write(home: Path) -> None:
     _unlock(home).put("password", PASSWORD.encode())
     _unlock(home).put("env", b"TOKEN=1\n")
     files = {f"written-{number}/compose.yaml": json.dumps(file) for number, file in enumerate(STACK_FILES)} | {
+        "adapted/compose.yaml": ADAPTED,
         "diary/compose.yaml": DIARY,
         "notes/compose.yaml": NOTES,
         "notes/.env": f"PASSWORD={PASSWORD}\n",
         "notes/app.ini": "title = Bees\n",
+        "notes/conf.d/mail.ini": "port = 25\n",
+        "notes/conf.d/empty.ini": "",
         "project/compose.yaml": PROJECT,
         "project/start.sh": "#!/bin/sh\n",
         "site/compose.yaml": json.dumps(WITH_FILES),
@@ -145,9 +182,18 @@ def write(home: Path) -> None:
     for name, text in files.items():
         (folder.stacks_path / name).parent.mkdir(exist_ok=True)
         (folder.stacks_path / name).write_text(text)
-    (folder.path / BUILDS_FILE).write_bytes(encode_records({"notes/web": BUILD, "project/web": BUILD}))
+    records = {"notes/web": BUILD, "project/web": BUILD, "adapted/web": CHECKED_BUILD}
+    (folder.path / BUILDS_FILE).write_bytes(encode_records(records))
     encrypt_env(_unlock(home), "notes", replace=False)
     _unlock(home).put("project@env", b'TOKEN="two words"  # a comment\n')
+
+
+def rotate_key(home: Path) -> None:
+    """Keep the copy `UNROTATED`, and give the folder its second key."""
+    shutil.copytree(home, home / UNROTATED, ignore=shutil.ignore_patterns("written-*"))
+    secrets = _unlock(home)
+    environ = {"XDG_CONFIG_HOME": str(home)}
+    rotate(secrets, plan_rotation(secrets, environ), environ, lambda: None)
 
 
 def _write_certificates(secrets: Secrets) -> None:
@@ -178,7 +224,7 @@ def facts(home: Path) -> dict[str, object]:
     secrets = _unlock(home)
     settings = read_settings(secrets.folder, secrets)
     builds = [build for stack in stacks(home).values() for build in stack.stack.builds]
-    return {
+    found = {
         "hosts": {host.address: host.group for host in secrets.folder.hosts()},
         "settings": settings.document,
         "builder": settings.builder,
@@ -189,4 +235,8 @@ def facts(home: Path) -> dict[str, object]:
         "format": secrets.folder.marker.format,
         "builds": {name: asdict(record) for name, record in read_records(secrets.folder).items()},
         "keys": {build.name: keys_digest(secrets.folder, build, secrets.key.digest) for build in builds},
+        "defaults": asdict(secrets.folder.marker.defaults),
+        "firewall": asdict(settings.firewall),
+        UNROTATED: facts(home / UNROTATED) if (home / UNROTATED).exists() else None,
     }
+    return json.loads(json.dumps(found))  # a recording has lists in place of tuples

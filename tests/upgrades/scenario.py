@@ -78,7 +78,10 @@ def play(user: User, own: HostEngine) -> None:
 
 
 def _deliver_and_back_up(user: User, own: HostEngine) -> None:
-    """Stacks arrive as from `skep install`, and each gets a set with a dump and a proof. The restore marks its node."""
+    """Stacks arrive as from `skep install`, and each gets a set with a dump and a proof. The restore marks its node.
+
+    The set of `notes` also saves its build. The folder's key is rotated after the deliveries, which must stay current.
+    """
     laptop.write(home := user.skep.state / "laptop")
     restic.build_restic(own)
     create_secret(own.folder / "docker.sock", "password", laptop.PASSWORD)
@@ -91,6 +94,7 @@ def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     for name in laptop.DELIVERED:
         for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
             user.skep.run("stack", *command, name, *WAIT)
+    laptop.rotate_key(home)
     user.secrets |= dict.fromkeys(own.docker("secret", "ls", "--quiet").split(), laptop.PASSWORD)
 
 

@@ -22,6 +22,7 @@ from skep.model.alerts import Outbox
 from skep.model.build_views import KnownBuilds
 from skep.model.doctor import CheckupRecord
 from skep.model.domain_history import DomainHistory, HistoryCheckpoint
+from skep.model.firewall import FirewallTable
 from skep.model.hosts import HostRecord
 from skep.model.installation import Login, Stamp
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
@@ -88,10 +89,11 @@ KINDS: Mapping[str, type | None] = {
     documents.WRITE_TEST_PATH: None,
     "stamp.json": Stamp,
     "logins.json": Login,
+    "firewall.nft": FirewallTable,
 }
 """The type of each document, by a path or prefix that today's code builds. None stands for plain bytes.
 
-The last two are files that `skep install` leaves on the hosts.
+The last three are files that `skep install` leaves on the hosts.
 """
 
 _BY_FOLDER = {path.partition("/")[0]: kind for path, kind in KINDS.items()}

@@ -85,6 +85,7 @@ def test_a_folder_opens_and_its_stacks_keep_their_marks(release: str, tmp_path: 
     """With another mark, the next install or sync would deploy the stack, and undo a rollback by hand."""
     if release == "next":
         laptop.write(tmp_path / "first")
+        laptop.rotate_key(tmp_path / "first")
         wanted, home = laptop.facts(tmp_path / "first"), (tmp_path / "first").rename(tmp_path / "moved")
     else:
         wanted, home = told_by(release)["folder"], RELEASES / release / "laptop"

@@ -6,14 +6,17 @@ import os
 import shutil
 import sys
 import tempfile
+import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from skep.docker.engine import DockerEngine
+from skep.model.saved_builds import BuildBackupRecord
 from skep.ports import Store
 from skep.store.copy import documents_of
+from skep.store.documents import BUILD_BACKUPS_PATH, decode, encode
 from skep.store.replicated import ReplicatedStore
 from skep.store.sqlite import SqliteStore
 from skep.store.swarm import SwarmDriver
@@ -100,10 +103,18 @@ async def _read_and_move(skep: Upgraded, store: Store) -> None:
         skep.documents = await documents_of(store)
         for one in await store.list("cluster/"):
             await store.put(one.key, skep.moved(one.value.decode()).encode())
+        await _postpone_daily_jobs(store)
     finally:
         await store.close()
     if (settings := skep.state / "skep.toml").exists():
         settings.write_text(skep.moved(settings.read_text()))
+
+
+async def _postpone_daily_jobs(store: Store) -> None:
+    """A job lists a stack's saved builds once a day, with or without an upgrade. No recorded engine can run it."""
+    for one in await store.list(BUILD_BACKUPS_PATH):
+        record = decode(BuildBackupRecord, one.value)
+        await store.put(one.key, encode(replace(record, checked_s=time.time())))
 
 
 async def _sqlite(skep: Upgraded, _: AsyncExitStack) -> Store:

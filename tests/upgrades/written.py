@@ -110,6 +110,7 @@ WORKLOADS: Sequence[Mapping[str, object]] = [
     mounting(Backup={"To": "offsite", "Schedule": "0 3 * * *", "Timezone": "Asia/Tokyo", "Keep": KEEP}),
     mounting(Backup={"To": "offsite", "While": "running", "StopDeadline": "90s"}),
     {**SMALL, "Count": "2", "Init": "true"},
+    mounting(Backup={"To": "offsite", "While": "frozen"}),
 ]
 
 
@@ -218,5 +219,13 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "before_release": "without-stop"}}}),
     stack_file({**MARIADB, "x-skep": {"database": "mariadb", "verify": "check"}}, **USUAL_SETS),
     stack_file({"x-skep": DOMAIN | {"redirect": ["www.example.org"]}}),
+    stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "while": "frozen", "before_release": "auto"}}}),
+    stack_file({}, {"x-skep": {"backup": {"while": "frozen"}}}, **SETS),
+    stack_file({}, {"x-skep": {"backup": {"to": "offsite", "while": "frozen"}}}),
+    stack_file({"deploy": {"mode": "replicated-job"}}, **USUAL_SETS),
+    stack_file({"deploy": {"mode": "replicated-job"}, "x-skep": {"rollback": "restore"}}),
 ]
-"""The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`."""
+"""The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`.
+
+`golden.py` reads these files with the old defaults, and `laptop.py` with the new ones.
+"""
