@@ -10,25 +10,30 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from skep import __version__
-from skep.model.folder import MARKER_FILE
+from skep.model.folder import BUILDS_FILE, MARKER_FILE
 from tests.e2e.laptop import Laptop
-from tests.e2e.site.customers import Customers, upload, visiting
-from tests.e2e.site.installation import DOMAIN, NIGHTLY, Site, installed_site
+from tests.e2e.site.customers import Customers, Route, upload, visiting
+from tests.e2e.site.installation import DOMAIN, Site, installed_site
+from tests.e2e.site.test_saved_builds import saved_builds
 from tests.e2e.upgrades.release import ROOT, install_release
 from tests.e2e.waiting import eventually, phase
+from tests.engines.git import commit
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
-RELEASE = "0.4.0"
+RELEASE = "0.5.0"
 FILES = Path(__file__).with_name("files") / RELEASE
-PROXY_POLICY = f'x-skep:\n  backup: {{to: offsite, schedule: "{NIGHTLY}", keep: {{daily: 7}}, while: running}}\n'
-"""The tutorial of 0.4.0 appends it to the proxy's file."""
+DOCKERFILE = """\
+FROM example/shop:1
+HEALTHCHECK --interval=5s --retries=15 CMD wget -q -O /dev/null http://127.0.0.1:8080/
+"""
+ROUTES = {"uploads": Route(DOMAIN, {}, names_release=False), "orders": Route(DOMAIN, {})}
 NEW_PROXY = "skep init --https YOUR_EMAIL >new.yaml && mv new.yaml stacks/proxy/compose.yaml"
-WIKI = ("wiki_db", "wiki_archive")
 LATE_ID = 1_000_000
 """Of an order and an upload that no set of the release has."""
 
@@ -61,22 +66,25 @@ def site(request: pytest.FixtureRequest, released: dict[str, str], laptop: Lapto
 @pytest.mark.timeout(1800)
 def test_an_installation_upgrades_and_restores_its_old_sets(site: Site, released: dict[str, str]) -> None:
     with site.laptop.explaining_failures():
-        with visiting(site, uploads_first=True) as customers:
+        with visiting(site, ROUTES, uploads_first=True) as customers:
             customers.await_served("1")
             with phase("upgrade: the release backs up"):
                 old_set = back_up(site, customers, released)
+            customers.await_served("1")
+            older_plan = site.laptop.install("--new-defaults", "--dry-run")
             with phase("upgrade: skep install"), customers.expecting(down=set()):
                 upgrade(site)
-            with phase("upgrade: drill the old set"), customers.expecting(down=set()):
-                assert old_set.id in site.laptop.skep("stack", "backups", "shop")
-                assert "verified" in site.laptop.skep("stack", "drill", "shop", "--wait")
+            with phase("upgrade: the firewall"), customers.expecting(down=set()):
+                add_firewall(site)
+        with phase("upgrade: the new defaults"):
+            switch_defaults(site, older_plan)
         assert customers.acknowledged() <= customers.stored()
-        with phase("upgrade: restore the old sets"):
+        with phase("upgrade: drill and restore the old set"):
+            assert old_set.id in site.laptop.skep("stack", "backups", "shop")
+            assert "1 database (shop)" in site.laptop.skep("stack", "drill", "shop", "--wait")
             restore_shop(site, old_set)
-            restore_wiki(site)
-        with phase("upgrade: replace the recipe"):
-            replace_recipe(site)
-            restore_shop(site, old_set)
+        with phase("upgrade: build and back up"):
+            build_and_back_up(site)
         assert site.internet.told("problems") == []
         with phase("upgrade: replace the proxy"):
             replace_proxy(site)
@@ -86,15 +94,16 @@ def test_an_installation_upgrades_and_restores_its_old_sets(site: Site, released
 def deploy(site: Site) -> None:
     laptop = site.laptop
     assert versions(site) == {RELEASE}
-    proxies = laptop.skep("stack", "ps", "proxy")
-    site.internet.point(DOMAIN, *(host.address for host in site.hosts if host.address in proxies))
-    laptop.write("stacks/proxy/compose.yaml", PROXY_POLICY, append=True)
-    laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\nNIGHTLY={NIGHTLY}\n")
+    source = laptop.network.home / "shop"
+    source.mkdir()
+    (source / "Dockerfile").write_text(DOCKERFILE)
+    commit(source)
+    laptop.add_buildx()
+    laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\n")
     for file in FILES.iterdir():
         laptop.write(f"stacks/{file.stem}/compose.yaml", file.read_text())
+    laptop.skep("secret", "encrypt-env", "shop")
     laptop.install()
-    for service in WIKI:
-        ask(site, service, "CREATE TABLE pages AS SELECT 'Bees' AS title")
 
 
 def versions(site: Site) -> set[str]:
@@ -104,20 +113,21 @@ def versions(site: Site) -> set[str]:
 
 
 def containers(site: Site) -> set[str]:
-    """The ID and start time of each running container of a stack."""
-    listing = "docker ps --quiet --filter label=com.docker.stack.namespace"
+    """The name, ID and start time of each container of a stack, also of an ended job."""
+    listing = "docker ps --all --quiet --filter label=com.docker.stack.namespace"
     script = f"{listing} | xargs -r docker inspect -f '{{{{.Name}}}} {{{{.Id}}}} {{{{.State.StartedAt}}}}'"
     return {line for host in site.hosts for line in host.run(script).splitlines()}
+
+
+def services_of(started: set[str]) -> list[str]:
+    """The service of each of these `containers`, sorted."""
+    return sorted(line.removeprefix("/").partition(".")[0] for line in started)
 
 
 def files_of(laptop: Laptop) -> dict[Path, bytes]:
     """The folder without its marker, whose serial grows with each change of the servers."""
     files = (file for file in laptop.folder.rglob("*") if file.is_file() and file.name != MARKER_FILE)
     return {file: file.read_bytes() for file in files}
-
-
-def ask(site: Site, service: str, statement: str) -> str:
-    return site.laptop.skep("exec", service, "--", "psql", "-tAc", statement).strip()
 
 
 def problems(site: Site) -> list[object]:
@@ -132,12 +142,20 @@ def certificate_count(site: Site) -> int:
         return 0
 
 
+def await_shop(site: Site) -> None:
+    eventually(lambda: [Customers(site).ask("GET", kind)[0] for kind in ROUTES], [200, 200])
+
+
 def back_up(site: Site, customers: Customers, released: dict[str, str]) -> OldSet:
-    """The release backs up all that has a policy."""
+    """The release takes a set, and drills it by itself, because it is the first one."""
+
+    def backups() -> dict[str, Any]:
+        return json.loads(site.laptop.call("skep", "stack", "backups", "shop", "-o", "json", **released).stdout)
+
     began_s = time.monotonic()
-    for kind, name in (("stack", "shop"), ("stack", "wiki"), ("volume", "wiki_archive"), ("stack", "proxy")):
-        site.laptop.call("skep", kind, "backup", name, "--wait", **released).check_returncode()
-    (taken,) = json.loads(site.laptop.call("skep", "stack", "backups", "shop", "-o", "json", **released).stdout)["sets"]
+    site.laptop.call("skep", "stack", "backup", "shop", "--wait", **released).check_returncode()
+    eventually(lambda: bool(backups()["lastProof"]), True, poll_s=5)
+    (taken,) = backups()["sets"]
     return OldSet(taken["id"][:8], customers.acknowledged(until_s=began_s))
 
 
@@ -145,6 +163,7 @@ def upgrade(site: Site) -> None:
     """The new command line first talks to the old servers. Then only these servers restart."""
     laptop = site.laptop
     started = containers(site)
+    assert len({*services_of(started)}) == 7
     folder = files_of(laptop)
     assert DOMAIN in laptop.skep("status")
     laptop.skep("stack", "backups", "shop")
@@ -155,59 +174,89 @@ def upgrade(site: Site) -> None:
     assert versions(site) == {__version__}
     assert "No changes" in laptop.install()
     assert DOMAIN in laptop.skep("status")
-    assert (len(started), containers(site)) == (7, started)
+    assert containers(site) == started
     assert files_of(laptop) == folder
-    assert (problems(site), site.internet.told("problems")) == ([], [])
+    assert problems(site) == []
+    assert site.internet.told("problems") == []
+    assert saved_builds(site) == []
 
 
 def restore_shop(site: Site, old_set: OldSet) -> None:
     """The set's rows and files come back, and later ones go."""
+    site.laptop.skep("exec", "shop", "web", "--", "sh", "-c", "rm /uploads/* && sql 'DELETE FROM orders'")
     customers = Customers(site)
     late = {("orders", LATE_ID), ("uploads", LATE_ID)}
     customers.ask("POST", f"uploads?{LATE_ID}", upload(LATE_ID))
     customers.ask("POST", f"orders?{LATE_ID}")
-    assert late <= customers.stored()
+    assert customers.stored() == late
     site.laptop.skep("stack", "restore", "shop", "--at", old_set.id, "--yes", "--wait")
-    eventually(lambda: [customers.ask("GET", kind)[0] for kind in ("orders", "uploads")], [200, 200])
+    await_shop(site)
     stored = customers.stored()
     assert {kind for kind, _ in old_set.acknowledged} == {"orders", "uploads"}
-    assert (old_set.acknowledged - stored, late & stored) == (set(), set())
+    assert old_set.acknowledged - stored == set()
+    assert late & stored == set()
 
 
 # --- The changelog's steps
 
 
-def restore_wiki(site: Site) -> None:
-    """The release recorded the version of a database's files only in a set."""
-    laptop = site.laptop
-    for service in WIKI:
-        ask(site, service, "DELETE FROM pages")
-    laptop.skep("stack", "restore", "wiki", "--yes", "--wait")
-    restore = ("volume", "restore", "wiki_archive", "--yes", "--wait")
-    assert "--any-version" in laptop.skep(*restore, exits=1)
-    laptop.skep(*restore, "--any-version")
-    assert [ask(site, service, "SELECT title FROM pages") for service in WIKI] == ["Bees", "Bees"]
-
-
-def replace_recipe(site: Site) -> None:
-    """`database` takes the place of three keys, restarts nothing, and gives a set that passes its drill."""
+def add_firewall(site: Site) -> None:
+    """Each host gets the table, and no container restarts."""
     laptop = site.laptop
     started = containers(site)
-    shop = (FILES / "shop.yaml").read_text()
-    laptop.write("stacks/shop/compose.yaml", re.sub(r"(?s)dump_of:.*(?=\n +verify:)", "database: postgres", shop))
+    laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
     laptop.install()
+    for host in site.hosts:
+        assert "4789" in host.run("nft list table inet skep")
     assert containers(site) == started
+
+
+def planned_restarts(plan: str) -> list[str]:
+    """The service of each replica that an install's plan restarts, sorted."""
+    rows = re.findall(r"service +(\S+) +configured +restarts (\d+) replica", plan)
+    return sorted(service for service, count in rows for _ in range(int(count)))
+
+
+def switch_defaults(site: Site, older_plan: str) -> None:
+    """Exactly the planned containers start, and a port closes. The release's server has made `older_plan`."""
+    laptop = site.laptop
+    started = containers(site)
+    show_ports = "docker service ls --format '{{.Ports}}'"
+    assert "8080" in site.data_host.run(show_ports)
+    plan = laptop.install("--new-defaults", "--dry-run")
+    laptop.install("--new-defaults")
+    restarted = services_of(containers(site) - started)
+    assert restarted == ["shop_db", "shop_migrate", "shop_web", "wiki_db"]
+    assert planned_restarts(plan) == restarted
+    assert planned_restarts(older_plan) == restarted
+    assert "8080" in plan
+    assert "8080" not in site.data_host.run(show_ports)
+    assert "No changes" in laptop.install()
+    await_shop(site)
+
+
+def build_and_back_up(site: Site) -> None:
+    """The build's record learns of its HEALTHCHECK. A backup saves the build, and no longer stops a service."""
+    laptop = site.laptop
+    started = containers(site)
+    laptop.install("--build")
+    assert json.loads((laptop.folder / BUILDS_FILE).read_text())["builds"]["shop/web"]["healthcheck"]
     laptop.skep("stack", "backup", "shop", "--wait")
-    assert "1 database (shop)" in laptop.skep("stack", "drill", "shop", "--wait")
+    assert len(saved_builds(site)) == 1
+    assert containers(site) - started == set()
 
 
 def replace_proxy(site: Site) -> None:
-    """Each manager gets a proxy with a certificate, and the old policy leaves no problem behind."""
+    """Each proxy keeps its certificate, and responds to a balancer's check."""
     laptop = site.laptop
     assert NEW_PROXY in (ROOT / "CHANGELOG.md").read_text()
+    certificates = site.certificates()
     laptop.call("sh", "-c", NEW_PROXY.replace("YOUR_EMAIL", "ops@example.test")).check_returncode()
     laptop.install()
     eventually(lambda: certificate_count(site), len(site.hosts))
-    eventually(lambda: Customers(site).ask("GET", "orders")[0], 200)
+    assert site.certificates() == certificates
+    await_shop(site)
+    for host in site.hosts:
+        assert laptop.call("curl", "-s", "--noproxy", "*", f"http://{host.address}/.proxy-ready").stdout == "OK"
     assert "No changes" in laptop.install()
     eventually(lambda: (problems(site), site.internet.open_problems()), ([], set()), poll_s=3)

@@ -10,7 +10,7 @@ from skep.model.folder import MARKER_FILE
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.installation import Site, installed_site
 from tests.e2e.upgrades.release import install_release
-from tests.e2e.upgrades.test_installation import containers
+from tests.e2e.upgrades.test_installation import containers, services_of
 from tests.installation.folders import contents
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
@@ -50,8 +50,7 @@ def site(released: dict[str, str], laptop: Laptop) -> Iterator[Site]:
 def test_the_switch_restarts_nothing(site: Site) -> None:
     laptop = site.laptop
     started = containers(site)
-    assert len(started) == 2
-    migrations = site.data_host.run("docker service ps --quiet shop_migrate")
+    assert services_of(started) == ["proxy_traefik", "shop_migrate", "shop_web"]
     folder = contents(laptop.folder)
     assert "An older server has made this plan" in laptop.install("--new-defaults", "--dry-run")
     assert "add --yes" in laptop.skep("install", "--new-defaults", exits=1)
@@ -68,5 +67,4 @@ def test_the_switch_restarts_nothing(site: Site) -> None:
     assert "would drop them" in laptop.skep("stack", "deploy", "-c", "../copy.yaml", "shop", exits=1)
     laptop.skep("stack", "rollback", "shop", "--wait")
     assert containers(site) == started
-    assert site.data_host.run("docker service ps --quiet shop_migrate") == migrations
     site.check_logs()
