@@ -1,8 +1,9 @@
 """The README's example, with its Compose file and commands, on hosts without Docker and Python."""
 
-import re
+import json
 
 import pytest
+from ruamel.yaml import YAML
 
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.internet import internet
@@ -10,8 +11,13 @@ from tests.e2e.site.readme import DAILY_WORK, STACK, Example
 from tests.e2e.waiting import phase
 from tests.engines.host_systems import BARE_SYSTEMD
 
-WITHOUT_IPVS = re.sub(r"^  \w+:\n", r"\g<0>    deploy: {endpoint_mode: dnsrr}\n", STACK.text, flags=re.MULTILINE)
-"""The machine of a test may lack IPVS. The part `kernel` runs the unchanged file."""
+
+def without_virtual_ips(text: str) -> str:
+    """The machine of a test may lack IPVS. The part `kernel` runs the unchanged file."""
+    stack = YAML(typ="safe").load(text)
+    for service in stack["services"].values():
+        service.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
+    return json.dumps(stack, indent=2)
 
 
 @pytest.mark.docker
@@ -23,7 +29,7 @@ def test_the_readmes_example_is_installed_released_and_rolled_back(laptop: Lapto
         example = Example(laptop, outside)
         example.prepare()
         with phase("from bare hosts to an answer over HTTPS"):
-            example.install(WITHOUT_IPVS)
+            example.install(without_virtual_ips(STACK.text))
             assert example.buy(1) == "1"
 
         example.release("2")
