@@ -5,7 +5,7 @@ The server has judged a release by its domains before it calls the stack ready, 
 
 import math
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from urllib.parse import urlencode
 
 from skep.cli.client import Client
@@ -14,6 +14,10 @@ from skep.cli.output import plain
 from skep.cli.tables import View, objects, url_text
 from skep.model.durations import duration_text
 from skep.model.urls import ANSWER_S
+
+CERTIFICATE_S = 60.0
+"""The longest wait for certificates that the proxies are ordering."""
+CERTIFICATE_POLL_S = 2.0
 
 
 class UrlWait:
@@ -77,6 +81,21 @@ def with_new_probes(client: Client, workloads: Iterable[View]) -> list[View]:
     query = urlencode([("service", view["name"]) for view in views])
     found = {url["service"]: url for url in (client.get(f"/v1/urls?{query}") if views else ())}
     return [{**view, "url": found[view["name"]]} for view in views if view["name"] in found]
+
+
+def after_certificate_orders(client: Client, views: list[View], say: Callable[[str], None]) -> list[View]:
+    """Probe these workloads again while a proxy is ordering a certificate for one. Returns their last views."""
+    deadline_s = time.monotonic() + CERTIFICATE_S
+    while (names := _awaiting_certificates(views)) and time.monotonic() < deadline_s:
+        say(plain(f"waiting for the certificates of {', '.join(names)} (for up to {duration_text(CERTIFICATE_S)})"))
+        time.sleep(CERTIFICATE_POLL_S)
+        views = with_new_probes(client, views)
+    return views
+
+
+def _awaiting_certificates(views: Iterable[View]) -> list[str]:
+    domains = (domain for view in views for domain in view["url"].get("domains", ()))
+    return [domain["name"] for domain in domains if domain.get("awaitsCertificate")]
 
 
 def _unknown(url: View) -> View:

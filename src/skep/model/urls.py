@@ -130,6 +130,7 @@ class DomainView:
     `isNew`: it has never answered, and no proxy responds for it, as before its first certificate.
     `withoutCertificate` is its state if certificates are ignored. It is unknown unless they are the only obstacle
     to a response. `unreachable` names the replicas that listen only where no proxy reaches them.
+    `awaitsCertificate`: a proxy seems to be ordering its certificate, and the delay is no problem yet.
     """
 
     name: str
@@ -145,6 +146,7 @@ class DomainView:
     is_new: bool = False
     without_certificate: UrlState = UrlState.UNKNOWN
     unreachable: str = ""
+    awaits_certificate: bool = False
 
 
 @dataclass(frozen=True, slots=True)

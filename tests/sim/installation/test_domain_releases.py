@@ -11,6 +11,7 @@ import pytest
 from skep.cli import url_wait
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
+from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
@@ -59,7 +60,7 @@ class Site(DomainSite):
         self.laptop.run(asyncio.sleep(seconds))
 
     def last_lines(self) -> str:
-        return "\n".join(domain_lines(url_wait.probed_views(self.laptop)))
+        return "\n".join(probed_domain_lines(self.laptop))
 
 
 @pytest.fixture
@@ -183,6 +184,33 @@ def test_a_release_is_judged_without_a_certificate(site: Site, name: str, proble
     assert [problem["reason"] for problem in site.laptop.get("/v1/status")["problems"]] == problems
     assert "stack/shop was rolled back" in site.failure("deaf", **keys)
     assert site.results() == ["failed", "succeeded", "failed", "succeeded"]
+
+
+def release_without_certificate(site: Site) -> None:
+    """The proxy is set up to order one."""
+    command = ["--certificatesResolvers.ca.acme.httpChallenge.entryPoint=web"]
+    traefik = PROXY_FILE["services"]["traefik"] | {"command": command}
+    site.laptop.write("proxy", top=PROXY_FILE | {"services": {"traefik": traefik}})
+    site.sim.url_probes.is_trusted = False
+    site.release("1")
+
+
+def test_the_last_lines_wait_for_an_ordered_certificate(site: Site) -> None:
+    async def issue_later() -> None:
+        asyncio.get_running_loop().call_later(30, setattr, site.sim.url_probes, "is_trusted", True)
+
+    release_without_certificate(site)
+    site.laptop.run(issue_later())
+    assert site.last_lines().startswith("Domains: 1 of 1 up")
+
+
+def test_a_certificate_is_awaited_only_until_it_is_a_problem(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+    release_without_certificate(site)
+    assert "untrusted certificate" in site.last_lines()
+    assert f"waiting for the certificates of {DOMAIN}" in capsys.readouterr().err
+    site.sleep(180)
+    assert "untrusted certificate" in site.last_lines()
+    assert capsys.readouterr().err == ""
 
 
 def test_a_failure_through_dns_fails_no_release(site: Site) -> None:

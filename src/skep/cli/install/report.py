@@ -10,7 +10,8 @@ from skep.cli.errors import CommandError
 from skep.cli.install.builds import asking_to_commit
 from skep.cli.install.source import line_end_warning
 from skep.cli.output import flush, plain, say
-from skep.cli.url_wait import probed_views
+from skep.cli.url_wait import after_certificate_orders, probed_views
+from skep.cli.wait import open_progress
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.folder import Folder
@@ -29,9 +30,11 @@ def begin_plan(folder: Folder, ignored: Iterable[Fault], converted: Mapping[str,
 
 
 def probed_domain_lines(client: Client, stacks: Collection[str] = ()) -> list[str]:
-    """The domains of these stacks, or of the whole site, and whether each answers now."""
+    """The domains of these stacks, or of the whole site, and whether each answers. It awaits new certificates."""
     try:
-        return domain_lines(view for view in probed_views(client) if not stacks or view["stack"] in stacks)
+        views = [view for view in probed_views(client) if not stacks or view["stack"] in stacks]
+        with open_progress() as progress:
+            return domain_lines(after_certificate_orders(client, views, progress.say))
     except CommandError as error:
         return [f"Domains: not checked, because {plain(str(error))}"]
 

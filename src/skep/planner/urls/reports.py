@@ -96,6 +96,7 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
         is_new=not (has_answered or has_failed or any(proxy.status for proxy in proxies)),
         without_certificate=result.without_certificate,
         unreachable=watch.last.unreachable if watch.last else "",
+        awaits_certificate=_awaits_certificate(result, watch),
     )
     if watch.is_down(result):
         reply, advice = failure_of(result, watch.causes(result))
@@ -107,6 +108,11 @@ def _domain_view(result: Result, watch: Watch) -> DomainView:
     replica_advice = f"{view.unreachable}. {LISTEN_EVERYWHERE}" if view.unreachable else ""
     certificate_advice = LAN_CERTIFICATE if result.reply.is_untrusted else ""
     return replace(view, advice=replica_advice or _lagging_advice(result) or dns_advice or certificate_advice)
+
+
+def _awaits_certificate(result: Result, watch: Watch) -> bool:
+    reported = {*watch.record.down, *(failure.domain for failure in watch.record.proxy_failures)}
+    return result.target.name not in reported and any(one.may_be_ordering for one in result.failing)
 
 
 def _proxy_view(target: Target, one: ProxyReply) -> ProxyView:

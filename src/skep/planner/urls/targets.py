@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 from skep.model.domains import is_lan_name, router_mark
 from skep.model.stack import ServiceOptions
 from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
-from skep.planner.urls.certificates import FailedOrder
+from skep.planner.urls.certificates import CertificateSource, FailedOrder
 from skep.planner.urls.proxies import HTTPS_PORT, Proxy
 
 
@@ -64,6 +64,12 @@ class ProxyReply:
     reply: UrlReply
     logged: FailedOrder | None = None
     unverified: UrlReply | None = None
+
+    @property
+    def may_be_ordering(self) -> bool:
+        """Whether the proxy lacks a certificate, is set up to order one, and has logged no error about that."""
+        can_order = bool(self.proxy.certificate_sources - {CertificateSource.FILE})
+        return self.reply.fault is UrlFault.CERTIFICATE and can_order and not self.logged
 
 
 @dataclass(frozen=True, slots=True)

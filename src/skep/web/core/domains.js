@@ -45,6 +45,7 @@ function ownDomains({ service, url, state, detail, advice, domains }) {
     isServed: state === "answering",
     isNew: false,
     withoutCertificate: "unknown",
+    awaitsCertificate: false,
     unreachable: "",
   };
   return (domains?.length ? domains : [ofUrl]).map((domain) => {

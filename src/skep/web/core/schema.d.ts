@@ -302,6 +302,7 @@ export interface DomainView {
   isNew: boolean;
   withoutCertificate: UrlState;
   unreachable: string;
+  awaitsCertificate: boolean;
 }
 
 export interface DrainBody {
