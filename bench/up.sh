@@ -4,7 +4,7 @@
 # skep against, so it does side by side whatever can be, and waits no longer than it has to.
 #
 #   bench/up.sh PREFIX FOLDER NODE-IMAGE WEB-IMAGE     ends with 3 nodes Ready and 5 of 5 running
-#   bench/up.sh --remove PREFIX FOLDER                 takes it back
+#   bench/up.sh --remove PREFIX FOLDER                 removes it
 #
 # DOCKER_HOST names the Engine. PRIVILEGED=yes where it grants that; else the capabilities are named one by one.
 set -euo pipefail

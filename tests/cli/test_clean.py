@@ -13,7 +13,7 @@ from tests.cli.shell import Shell, check_golden
 MIB, GIB = 2**20, 2**30
 OLD = ImageView("sha256:1", "shop/web@3f2a9c1d04be", 0.0, 900 * MIB, 40 * MIB)
 USED = replace(OLD, name="shop/web:7", reason=Keep.IN_USE, detail="container web.1")
-UNSURE = replace(OLD, name="shop/api:2", reason=Keep.UNKNOWN, detail="docker.io refuses the login\x1b[31m")
+UNSURE = replace(OLD, name="shop/api:2", reason=Keep.UNKNOWN, detail="docker.io refuses the credentials\x1b[31m")
 NODES = (
     replace(
         node_view("node-1", "n1", [OLD, OLD, USED], ""),

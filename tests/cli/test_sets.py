@@ -31,7 +31,7 @@ SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedu
     ("ended", "end"),
     [
         (BACKED_UP, "lasted 3s.\nTo restore it, run: skep stack restore shop --at 5e7a0000 --from offsite"),
-        (RESTORED, "Stack shop is restored from set 5e7a0000 of 2027-01-15 05:13:20Z."),
+        (RESTORED, "Stack shop is restored from backup 5e7a0000 of 2027-01-15 05:13:20Z."),
         (replace(RESTORED, undo=("first", "second")), "data back, run:\nfirst\nsecond"),
         (DRILLED, "Z: verified, restored in 42s."),
         (replace(DRILLED, proof=Proof.FILES), "Z: files restored in 42s."),
@@ -129,7 +129,7 @@ def test_backups_lists_sets_and_proofs(shell: Shell, front: FrontDouble, server:
     assert complete_names("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
 
     front.sets.known = replace(known, last_proof=None, transfers=(BACKED_UP,))
-    advice = "Last proven: never. To test the newest set, run: skep stack drill shop --wait\n"
+    advice = "Last proven: never. To test the newest backup, run: skep stack drill shop --wait\n"
     assert advice in shell.skep("stack", "backups", "shop").out
     front.sets.known = replace(known, last_proof=None, sets=())
     assert "Last proven: never\n" in shell.skep("stack", "backups", "shop").out
@@ -145,7 +145,7 @@ def test_volume_ls_tells_of_a_stack_once(shell: Shell, front: FrontDouble) -> No
     member = replace(test_volumes.DATA, stack_backups=summary, backup_error="full")
     front.volumes.listed = VolumeListView((member, replace(member, name="shop_uploads")))
     assert shell.skep("volume", "ls").out.splitlines()[4:] == [
-        "stack shop: last set 5e7a0000, 5d ago; last drilled 5d ago: files restored in 42s",
+        "stack shop: last backup 5e7a0000, 5d ago; last drilled 5d ago: files restored in 42s",
         "stack shop: the last backup failed: full",
         "stack shop: the last drill failed: torn",
         "stack shop: a restore is running: queued",

@@ -251,11 +251,21 @@ def test_the_failures_of_a_lookup_are_told_apart(image: str, status: int, messag
 @pytest.mark.parametrize(
     ("status", "message", "login", "words"),
     [
-        (429, docker_hub.LIMITED, "", f"has reached its pull limit ({docker_hub.LIMITED}); a login raises the limit"),
+        (
+            429,
+            docker_hub.LIMITED,
+            "",
+            f"has reached its pull limit ({docker_hub.LIMITED}); credentials raise the limit",
+        ),
         (500, docker_hub.LIMITED, "ann", "has reached its pull limit"),
-        (403, docker_hub.DENIED, "", "has no such image, or asks for a login (errors: denied: requested access"),
-        (403, docker_hub.DENIED, "ann", "has no such image, or hides it from this login"),
-        (401, "unauthorized: incorrect username or password", "ann", "refuses the login (unauthorized: incorrect"),
+        (403, docker_hub.DENIED, "", "has no such image, or asks for credentials (errors: denied: requested access"),
+        (403, docker_hub.DENIED, "ann", "has no such image, or hides it from these credentials"),
+        (
+            401,
+            "unauthorized: incorrect username or password",
+            "ann",
+            "refuses the credentials (unauthorized: incorrect",
+        ),
     ],
 )
 def test_docker_hubs_refusals_are_named(status: int, message: str, login: str, words: str) -> None:

@@ -74,7 +74,7 @@ async def test_without_the_password_it_is_refused(host_engine: HostEngine, tmp_p
     async with shown(host_engine, tmp_path, password) as engine:
         with pytest.raises(RejectedError, match=r"could not pull image .*(no basic auth|unauthorized)"):
             await engine.fetch_image(IMAGE)
-        with pytest.raises(RegistryError, match="refuses the login" if password else "asks for a login"):
+        with pytest.raises(RegistryError, match="refuses the credentials" if password else "asks for credentials"):
             await engine.resolve_digest(IMAGE)
 
 

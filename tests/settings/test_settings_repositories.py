@@ -31,7 +31,7 @@ def test_the_address_may_be_a_secret(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("lines", "place", "words"),
     [
-        (('url = "rest:https://me:Zq7X@backups/"', SECRETS), ".url", "must not hold a password"),
+        (('url = "rest:https://me:Zq7X@backups/"', SECRETS), ".url", "must not contain a password"),
         (('url = "https://Zq7X/"', SECRETS), ".url", "start with one of rest:"),
         (("url = 7", SECRETS), ".url", "text in quotes"),
         ((URL,), "", "needs `secrets` for a Swarm"),

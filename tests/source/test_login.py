@@ -100,7 +100,7 @@ async def test_https_needs_the_authority_and_the_password(checkout: Checkout, mo
     monkeypatch.setenv("GIT_SSL_NO_VERIFY", "1")
     with checkout.over_https() as remote:
         assert "certificate" in await failure(checkout.source(replace(remote, ca=b"")))
-        assert "refused the login" in await failure(checkout.source(replace(remote, password=b"wrong")))
+        assert "refused the credentials" in await failure(checkout.source(replace(remote, password=b"wrong")))
 
 
 async def test_an_error_page_cannot_repeat_the_login(server: GitHttp, source: GitSource) -> None:

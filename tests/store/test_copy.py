@@ -208,11 +208,11 @@ def test_a_copy_to_a_file_names_the_groups_on_one_host(shared: Shared, tmp_path:
         "The machines of groups one, two live on server a.",
         "The machines of group own live on server b.",
         f"Run `skep serve --store {tmp_path}/new/skep.db --state-dir DIR` on that server's host, with its state "
-        "directory as DIR. Otherwise these groups are on hold.",
+        "directory as DIR. Otherwise these groups are blocked.",
     ]
 
 
-@pytest.mark.parametrize(("target", "advice"), [("new/", "are on hold"), (ETCD, "until it has led")])
+@pytest.mark.parametrize(("target", "advice"), [("new/", "are blocked"), (ETCD, "until it has led")])
 def test_a_copy_of_a_file_names_the_server_of_its_groups(
     state: Path, shared: Shared, monkeypatch: pytest.MonkeyPatch, target: str, advice: str
 ) -> None:

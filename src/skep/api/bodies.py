@@ -77,7 +77,7 @@ class VolumeUseBody(Body):
 
 class FolderBody(Body):
     """The stacks of an installation's folder, which show whether one was renamed. stacks: those that were read. They
-    keep data in the uses, and mounted has all of their volumes. unread: further stacks, which stay as they are.
+    keep data in the uses, and mounted has all of their volumes. unread: additional stacks, which stay as they are.
     invalid: those of them whose files have errors."""
 
     stacks: _Names = Field(default_factory=list)
@@ -109,7 +109,7 @@ class ApplyBody(Body):
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
     generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
     X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects. marks: by
-    stack, a name for its content, which /v1/deliveries returns. A failed deploy with a mark is rolled back if it
+    stack, a hash of its content, which /v1/deliveries returns. A failed deploy with a mark is rolled back if it
     changed only services with a domain and no volume. noBackup: deploy stacks without the backup of before_release."""
 
     files: Files

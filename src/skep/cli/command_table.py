@@ -258,7 +258,7 @@ DEPLOY = (
     switch(
         "with_registry_auth",
         "--with-registry-auth",
-        help="Send your registry logins. The server's own logins are always sent.",
+        help="Send your registry credentials. The server's own are always sent.",
     ),
     switch("adopt", "--adopt", help="Take over a stack that is already running."),
     NO_BACKUP,
@@ -388,7 +388,7 @@ def _volume_commands() -> tuple[Command, ...]:
     volume = argument("name", metavar="VOLUME", completes="volume")
     node = argument("node", metavar="[NODE]", required=False, default="", completes="node")
     moves = switch("force", "--force", help="Pin it even if data stays behind on another node.")
-    yes = switch("confirmed", "--yes", help="Give the data up without asking.")
+    yes = switch("confirmed", "--yes", help="Delete the data without asking.")
     in_use = switch("force", "--force", help="Like --yes, even if services mount the volume.")
     old_copy = _node_option("Delete only the old copy there.")
     common = (NODE_CLUSTER, WHY_FOR_EVENT, DRY_RUN)
@@ -408,7 +408,7 @@ def _repository_option(*flags: str, default: str) -> click.Parameter:
 IGNORE_SPACE = switch("ignore_space", "--ignore-space", help="Go ahead even if the data may fill its node's disk.")
 REPLACES = (
     switch("confirmed", "--yes", "--force", help="Replace data without asking."),
-    switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back."),
+    switch("no_save", "--no-save", help="Do not save the replaced data. This cannot be undone."),
     switch("any_version", "--any-version", help="Restore a database's files of another or an unknown major version."),
 )
 COPY_TIMEOUT = option(
@@ -422,7 +422,7 @@ COPY_TIMEOUT = option(
 
 
 def _at_option(noun: str) -> click.Parameter:
-    text = f"Take the newest backup up to this time or this long ago, or the {noun} with this ID."
+    text = "Take the newest backup up to this time or this long ago, or the one with this ID."
     return option("at", "--at", metavar="TIME|DURATION|ID", convert=restore_point, completes=noun, help=text)
 
 
@@ -441,7 +441,7 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         metavar="STACK",
         convert=given_name,
         completes="stack",
-        help="Read this stack's sets.",
+        help="Read this stack's backups.",
     )
     awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
@@ -496,7 +496,7 @@ def _maintain_command() -> Command:
         click.Option(["--reboot", "reboot"], type=reboots, help="When to reboot a host. [default: never]"),
         nodes("nodes", "--node", "Maintain only this node. May be repeated."),
         nodes("ignore", "--ignore", "Go on without this node, even if it is down. May be repeated."),
-        switch("force", "--force", help="Accept all outages. With --resume or --cancel, go past the present wait."),
+        switch("force", "--force", help="Accept all outages. With --resume or --cancel, skip the current wait."),
         limit("timeout_s", "--timeout", "Time for the command on one host, not for --wait. [default: 1h]"),
         limit("reboot_timeout_s", "--reboot-timeout", "Time for a host to return. [default: 15m]"),
         switch("resume", "--resume", help="Continue a stopped round."),
@@ -578,8 +578,8 @@ COMMANDS = (
             switch("build", "--build", help="Build each service that has `build:` again."),
             option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
-            switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
-            switch("restore", "--restore", help="Found a Swarm, and bring the data back before the stacks start."),
+            switch("new_swarm", "--new-swarm", help="Create a Swarm although the folder records another one."),
+            switch("restore", "--restore", help="Create a Swarm, and restore the data before the stacks start."),
             option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("any_version", "--any-version", help="With --restore: take a database's files of any version."),

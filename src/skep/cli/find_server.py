@@ -82,7 +82,7 @@ def _servers_of_folder() -> Client | None:
     except NotFoundError:
         raise
     except SkepError as error:
-        raise CommandError(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
+        raise CommandError(f"{error}\nUntil this is fixed, name a manager with --server ssh://USER@HOST") from error
     path, marker = found
     advice = f"The managers come from {path}. `skep install` starts or repairs their servers."
     if not marker.swarm_id:

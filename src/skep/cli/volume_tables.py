@@ -59,9 +59,9 @@ def _stack_notes(summary: View) -> Iterator[str]:
     def ago(time_s: float) -> str:
         return f"{age(max(0, time.time() - time_s))} ago"
 
-    last = f"last set {short_id(summary['setId'])}, {ago(summary['setSeconds'])}"
+    last = f"last backup {short_id(summary['setId'])}, {ago(summary['setSeconds'])}"
     proven = f"last {proof_verb(summary)} {ago(summary['provenSeconds'])}: {proof_text(summary)}"
-    yield f"{last}; {proven if summary['proof'] else 'never proven'}" if summary["setId"] else "no set"
+    yield f"{last}; {proven if summary['proof'] else 'never proven'}" if summary["setId"] else "no backup"
     yield from (
         f"the last {kind} failed: {error}" for kind in ("backup", "drill") if (error := summary[f"{kind}Error"])
     )

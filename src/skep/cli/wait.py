@@ -436,7 +436,7 @@ def _timeout_hint(goal: Goal, line: ProgressLine, views: Mapping[str, View]) -> 
     if goal.is_rollback or any(condition["reason"] == "RollingBack" for condition in view["conditions"]):
         return f"{hint}."
     may_go_back = view["generation"] > 1 and all(member["life"] != "degraded" for member in view["members"])
-    return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
+    return f"{hint}, or `skep stack rollback {name}` to roll back." if may_go_back else f"{hint}."
 
 
 def _service_line(service: View) -> ProgressLine:

@@ -30,7 +30,7 @@ _NO_LOGIN = ("no basic auth credentials", "unauthorized", "401 Unauthorized")
 """The engine relays these errors of its HTTP client with status 500."""
 
 _DESCRIPTIONS = {
-    LookupFailure.REFUSED: "refuses the login",
+    LookupFailure.REFUSED: "refuses the credentials",
     LookupFailure.FAILING: "is failing",
     LookupFailure.SILENT: "does not respond",
 }
@@ -57,9 +57,9 @@ def refusal_error(image: str, status: int, message: str, login: Credentials) -> 
         return RegistryError(failure, f"{start} has reached its pull limit ({why}); {RAISE_PULL_LIMIT}")
     # Registries answer alike for a private repository and for a mistyped one.
     if failure is LookupFailure.REFUSED and not login.header:
-        return RegistryError(failure, f"{start} has no such image, or asks for a login ({why})")
+        return RegistryError(failure, f"{start} has no such image, or asks for credentials ({why})")
     if failure is LookupFailure.REFUSED and status == 403:
-        return RegistryError(failure, f"{start} has no such image, or hides it from this login ({why})")
+        return RegistryError(failure, f"{start} has no such image, or hides it from these credentials ({why})")
     return _error(image, failure, why)
 
 

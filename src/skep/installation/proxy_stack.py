@@ -7,7 +7,7 @@ from skep.model.domains import is_lan_name
 
 PROXY_FILE = "stacks/proxy/compose.yaml"
 DNS_ADVICE = (
-    "Each manager will run a proxy. Point your DNS names at one of them, or at an address that moves between them: "
+    "Each manager will run a proxy. Point your DNS names at one of them, or at a floating IP that they share: "
     "see docs/domains.md."
 )
 

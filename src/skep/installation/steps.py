@@ -256,8 +256,8 @@ class StepRunner:
         """Return to the previous program and settings, and describe the outcome for the user."""
         try:
             if not await self.hosts[address].go_back():
-                return f"Mend the cause on {address}, and run `skep install` again."
-            self._report(address, "going back to the previous program and settings")
+                return f"Fix the cause on {address}, and run `skep install` again."
+            self._report(address, "rolling back to the previous program and settings")
             await self._wait(address)
         except SkepError as error:
             return f"The previous program and settings did not come up either: {error}"

@@ -77,7 +77,7 @@ class Uninstaller:
             yield f"the store of {named(moving)} is on its way into the Swarm. Finish that with `skep install`"
         absent = {key.address for host in hosts for key in host.authorized} & self.visit.silent.keys()
         if self.backup and absent and not self._servers:
-            yield f"no backup can be saved while {', '.join(sorted(absent))} is silent. To go without, add --no-backup"
+            yield f"cannot save a backup while {', '.join(sorted(absent))} is unresponsive. To skip it, add --no-backup"
 
     def _is_other_site(self) -> bool:
         """Whether the folder lists none of the stamped hosts, or records another Swarm than a server's."""

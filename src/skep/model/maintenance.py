@@ -226,7 +226,7 @@ class Visit:
     """The progress on the present node. It outlives a stop, so that a resumed round repeats nothing that succeeded.
 
     is_impatient: the next node may be any that is free, whatever its role.
-    is_forced: a user has told the round to go past its present obstacle.
+    is_forced: a user has told the round to override its current obstacle.
     is_given_up: the node only has to be activated.
     watched: the IDs of the services that had replicas on it, and lacked none.
     accepted: the names of the services that may have an outage.

@@ -185,5 +185,5 @@ CONTAINER_CREATED = "created a container"
 CONTAINER_REMOVED = "removed a container"
 
 
-RAISE_PULL_LIMIT = "a login raises the limit: [registries] in an installation's skep.toml, or else `docker login`"
+RAISE_PULL_LIMIT = "credentials raise the limit: [registries] in an installation's skep.toml, or else `docker login`"
 """The remedy that follows a registry's refusal of too many pulls."""

@@ -66,7 +66,7 @@ class FolderVolumes:
     """The volumes that an installation's folder wants. Only the whole folder shows that a stack was renamed.
 
     stacks: the stacks that were read. They keep data in the `uses`, and `mounted` has all of their volumes.
-    unread: further stacks, which count as staying as they are.
+    unread: additional stacks, which count as staying as they are.
     invalid: those of the `unread` whose files have errors. They may have given up a volume.
     """
 

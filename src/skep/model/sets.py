@@ -244,9 +244,9 @@ class SetView:
 
 @dataclass(frozen=True, slots=True)
 class StackBackupsView:
-    """The sets and the kept transfers of a stack, newest first.
+    """The backups and the kept transfers of a stack, newest first.
 
-    `lastProof` is the newest drill that passed. `errors` name the repositories and sets that cannot be read.
+    `lastProof` is the newest drill that passed. `errors` name the repositories and backups that cannot be read.
     `notes` say why no repository was read. `policy` describes the stack's policy.
     `dumps` are the backups that have only dumps. Each restores its services, and not the stack.
     """

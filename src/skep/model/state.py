@@ -658,12 +658,12 @@ class Deploy:
     failed_later: the services that exited with an error after it had succeeded, and that nothing restarts.
     unchecked: a rollback that is checked before it starts: it is automatic, or its cluster was unreachable.
     held: the failure of a step that had to precede it. It has then changed no service.
-    no_backup: the user lets it go past `before_release`.
+    no_backup: the user lets it skip `before_release`.
     backup_due: it must not start without a set.
     set_id, set_s, set_repository: the stack's set from before it, or from before the failed release that it follows.
     set_services: if that set has only dumps, the short names of their services.
     later_set_id: after a failed release, the backup with the dumps from just before this deploy.
-    data_note: a rollback's notice that the data has not gone back, until a user has dealt with that.
+    data_note: a rollback's notice that the data was not rolled back, until a user has dealt with that.
     guarded: the domains that answered before it, or before the failed release that it follows.
     undoes_if_safe: a failure is rolled back if that can harm no data, even without `rollback_on_failure`.
     blameless: it has failed for a silent domain that it may not have caused, and is not rolled back.

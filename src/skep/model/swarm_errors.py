@@ -64,7 +64,7 @@ def is_pull_limit(error: str) -> bool:
 
 
 def is_denied_pull(error: str) -> bool:
-    """Whether the registry lacks the image of a failed pull, or hides it from this login."""
+    """Whether the registry lacks the image of a failed pull, or hides it from these credentials."""
     return bool(_DENIED_PULL.search(error))
 
 

@@ -36,7 +36,7 @@ class VolumeView:
     good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
-    `stackBackups` is set if it is backed up with its stack. `isProven`: the proof there is of a set with this volume.
+    `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume.
     """
 
     name: str

@@ -231,7 +231,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "lease_s",
         10.0,
         "s",
-        "With a shared store: how long the other servers wait for a silent leader.",
+        "With a shared store: how long the other servers wait for an unresponsive leader.",
         least=2,
         most=15,
     ),

@@ -83,8 +83,8 @@ def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
     if url and not (repository.folder or url.startswith(prefixes)):
         yield "url", f"must be an absolute path, or start with one of {', '.join(prefixes)}"
     if _LOGIN.search(url):
-        advice = "Put the login into `secrets` or `files`, as RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD"
-        yield "url", f"must not hold a password, because `docker inspect` shows it. {advice}"
+        advice = "Put the credentials into `secrets` or `files`, as RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD"
+        yield "url", f"must not contain a password, because `docker inspect` shows it. {advice}"
     if repository.check and (message := schedule_fault(repository.check)):
         yield "check", message
     if not (repository.secrets or repository.files):

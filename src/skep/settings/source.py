@@ -104,7 +104,7 @@ def _value_fault(key: str, value: object) -> str:
         return "" if is_valid else 'must be a duration from 1s to 24h in quotes, such as "2m"'
     if key == "host_keys":
         is_valid = isinstance(value, list) and bool(value) and all(map(_host_key, value))
-        return "" if is_valid else f'must be a list of whole public keys, such as ["ssh-ed25519 AAAA…"]. {_SCAN}'
+        return "" if is_valid else f'must be a list of complete public keys, such as ["ssh-ed25519 AAAA…"]. {_SCAN}'
     if isinstance(value, str) and value.isprintable():
         return _text_fault(key, value)
     return "must be one line of text in quotes"
@@ -113,7 +113,7 @@ def _value_fault(key: str, value: object) -> str:
 def _text_fault(key: str, text: str) -> str:
     if key == "url" and not (_SSH_URL.fullmatch(text) or _HTTP_URL.fullmatch(text)):
         if re.match(r"https?://.*@", text):
-            return "must not hold a login, because viewers see it: use username and password_file"
+            return "must not contain credentials, because viewers see them: use username and password_file"
         return "must be USER@HOST:PATH, ssh://USER@HOST[:PORT]/PATH or https://HOST[:PORT]/PATH"
     if key == "path" and (text.startswith("/") or "\\" in text or ".." in text.split("/")):
         return 'must be a folder inside the repository, such as "sites/prod"'

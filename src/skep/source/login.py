@@ -36,7 +36,7 @@ _CAUSES = {
         "make it print only in a terminal"
     ),
     r"could not read (Username|Password)|Authentication failed": (
-        "the server refused the login (HTTP 401). Check the URL, the user's name, and whether the token has expired"
+        "the server refused the credentials (HTTP 401). Check the URL, the username, and whether the token has expired"
     ),
     r"returned error: (30\d)": r"the server redirects (HTTP \1). Use the final URL, which usually ends in .git",
 }

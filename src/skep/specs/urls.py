@@ -26,7 +26,7 @@ def url_fault(url: str) -> str:
     if not url.startswith(("http://", "https://")):
         return "must start with https:// or http://"
     if re.match(r"https?://[^/?#]*@", url):
-        return "must not contain a login, because viewers and alerts show it; use a path without one, or expect_status"
+        return "must not contain credentials, because viewers and alerts show them; use a public path, or expect_status"
     if len(url) > URL_MAX:
         return f"must have at most {URL_MAX} characters"
     if not url.isprintable() or " " in url or "\\" in url:
@@ -60,13 +60,13 @@ def ca_fault(pem: str) -> str:
     import ssl  # noqa: PLC0415 - few stacks need it
 
     if len(pem) > CA_KIB_MAX * 1024:
-        return f"must hold at most {CA_KIB_MAX} KiB of certificates; keep only those of your CA"
+        return f"must contain at most {CA_KIB_MAX} KiB of certificates; keep only those of your CA"
     if not pem or pem != certificates_in(pem):
-        return "must hold certificates in PEM form, which start with -----BEGIN CERTIFICATE-----"
+        return "must contain certificates in PEM form, which start with -----BEGIN CERTIFICATE-----"
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
     except ssl.SSLError:
-        return "holds a damaged certificate"
+        return "contains a damaged certificate"
     return ""
 
 

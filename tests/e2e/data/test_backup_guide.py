@@ -160,4 +160,4 @@ def test_after_the_loss_of_the_whole_swarm(reader: Reader) -> None:
 
     rebuild(reader)
     assert "could not look for earlier backups" in reader.shell(f"{deploy} 2>&1")
-    assert "passes over the backups" in reader.shell(f"{secrets}\n{back_up}skep volume restore shop_data --dry-run")
+    assert "skips the backups" in reader.shell(f"{secrets}\n{back_up}skep volume restore shop_data --dry-run")

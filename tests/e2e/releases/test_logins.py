@@ -1,4 +1,4 @@
-"""A registry that asks for a login, and a Swarm whose nodes pull from it long after the workload was applied."""
+"""A registry that asks for credentials, and a Swarm whose nodes pull from it long after the workload was applied."""
 
 import asyncio
 import base64

@@ -16,8 +16,8 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 SLOW_S, SILENT_S = 7.0, 600.0
 FAULTS = [
-    (401, 0.0, "has no such image, or asks for a login"),
-    (403, 0.0, "has no such image, or asks for a login"),
+    (401, 0.0, "has no such image, or asks for credentials"),
+    (403, 0.0, "has no such image, or asks for credentials"),
     (404, 0.0, "has no image"),
     (429, 0.0, "has reached its pull limit"),
     (503, 0.0, "is failing"),

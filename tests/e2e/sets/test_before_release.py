@@ -25,7 +25,7 @@ def test_the_set_from_before_a_release_undoes_its_migration(swarm: Swarm) -> Non
 
     swarm.exec("shop_db", "psql", "-c", "alter database shop rename to away")
     held = stack.deploy("--rollback-on-failure", code=1)
-    assert re.search("the deploy is held, because .*does not exist.*--no-backup", held), held
+    assert re.search("the deploy is blocked, because .*does not exist.*--no-backup", held), held
     assert "shop_migrate" not in swarm.world.services()
 
     swarm.exec("shop_db", "psql", "-c", "alter database away rename to shop")
@@ -33,7 +33,7 @@ def test_the_set_from_before_a_release_undoes_its_migration(swarm: Swarm) -> Non
     assert swarm.sql("shop", "select * from orders").strip() == "1"
 
     told = skep.run("stack", "rollback", "shop", *WAIT)
-    [command] = re.findall("the data has not gone back.*`skep (.*?)`", told)
+    [command] = re.findall("the data was not rolled back.*`skep (.*?)`", told)
     assert swarm.sql("shop", "select * from orders").strip() == "1"
     skep.run(*command.split(), "--yes", *WAIT)
     assert swarm.sql("shop", "select * from orders").strip() == "1|fragile"
@@ -56,10 +56,10 @@ def test_the_dump_from_before_a_release_restores_only_the_database(swarm: Swarm)
     assert swarm.sql("blog", "select * from orders").strip() == "1"
     swarm.exec("blog_web", "touch", "/uploads/newer")
     listed = skep.run("stack", "backups", "blog")
-    assert re.search(r"knows no set.*only dumps.*release .*blog_data \(dump\)", listed, re.DOTALL), listed
+    assert re.search(r"knows no backup.*only dumps.*release .*blog_data \(dump\)", listed, re.DOTALL), listed
 
     told = skep.run("stack", "rollback", "blog", *WAIT)
-    [command] = re.findall("the data has not gone back.*`skep (stack restore blog db .*?)`", told)
+    [command] = re.findall("the data was not rolled back.*`skep (stack restore blog db .*?)`", told)
     restored = skep.run(*command.split(), "--yes", *WAIT)
     assert "volume blog_uploads keeps its current data" in restored
     assert swarm.sql("blog", "select * from orders").strip() == "1|fragile"

@@ -46,7 +46,7 @@ def change_password(stack: Stack) -> None:
 
 
 def set_id(said: str) -> str:
-    return str(re.findall(r"as set (\w+)", said)[0])
+    return str(re.findall(r"as backup (\w+)", said)[0])
 
 
 def answer(swarm: Swarm, service: str, script: str) -> str:

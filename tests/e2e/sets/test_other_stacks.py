@@ -40,14 +40,14 @@ def test_a_table_and_a_file_come_back_from_a_copy(swarm: Swarm) -> None:
     print(copy.deploy())
     restored = skep.run("stack", "restore", "copy", "--stack", "shop", "--no-save", "--yes", "--wait")
     print(restored)
-    assert "Stack copy is restored from stack shop's set" in restored
+    assert "Stack copy is restored from stack shop's backup" in restored
     table = copy.exec("db", "pg_dump", "--table", "prices", "shop")
     print(skep.run("exec", "shop_db", "--", "psql", "-1", "-v", "ON_ERROR_STOP=1", "-f", "-", "shop", text=table))
     assert swarm.sql("shop", "SELECT (SELECT count(*) FROM prices), count(*) FROM orders") == "3|2"
     assert copy.exec("web", "cat", "/uploads/a").strip() == "first"
     assert shop.exec("web", "ls", "/uploads").split() == ["b"]
     assert (shop.tasks(), history()) == (tasks, before)
-    assert "skep knows no set of stack copy" in skep.run("stack", "backups", "copy")
+    assert "skep knows no backup of stack copy" in skep.run("stack", "backups", "copy")
 
     shop.remove()
     listed = skep.run("stack", "backups", "shop")

@@ -71,7 +71,7 @@ def roll_back(site: Site) -> None:
     done = site.laptop.call("skep", "stack", "rollback", "shop", "--wait")
     output = done.stdout + done.stderr
     assert done.returncode == 0, output
-    assert output.count("the data has not gone back") == 1
+    assert output.count("the data was not rolled back") == 1
     assert "builds.json. Before that, revert its entries for api, report, web," in output
     assert "skep stack rollback" not in output
     assert image(site, "migrate") == migration

@@ -344,7 +344,7 @@ LAST_SCHEDULED = "For the last scheduled one, of 1970-01-01T00:02:00Z, add --at 
 ALL = listed(OLD, NEW, DRAFT, SAVED, NAMESAKE, FOREIGN)
 REBUILT = "another cluster named prod took the snapshot, or this one before it was rebuilt"
 PASSED = (
-    "this passes over the backups of data from before cluster prod was rebuilt, or from a namesake. Their last is of "
+    "this skips the backups of data from before cluster prod was rebuilt, or from a namesake. Their last is of "
     "1970-01-01T00:03:00Z and has 10B, against 10B. To take it, run `skep volume restore data --at n1`"
 )
 NONE = "not found: repository offsite has no"
@@ -480,7 +480,7 @@ PLANS = {
         600,
         [
             "pin volume data to node a first, which may restart its services",
-            "save the present data of data on b, and read it back",
+            "save the current data of data on b, and read it back",
             "copy volume data from a to b through repository offsite while db runs",
             "stop db for at most 10m",
             "read every file again, and copy the changes",
@@ -497,7 +497,7 @@ PLANS = {
         0,
         [
             "check that snapshot b1 can be read",
-            "save the present data of data on a, and read it back",
+            "save the current data of data on a, and read it back",
             "stop db",
             "save that data again, and read back the changes",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on a",
@@ -516,7 +516,7 @@ PLANS = {
         TransferObservation(),
         0,
         [
-            "save the present data of tmp on b, and read it back",
+            "save the current data of tmp on b, and read it back",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on b",
             "pin volumes data, log, tmp to node b",
             f"loss: volume data returns to its state of {THEN}, without the newer data on a",

@@ -38,7 +38,7 @@ def at(kind, *running: str, **fields) -> StoredStackTransfer:
 )
 def test_images_differ_by_digest_or_else_by_tag(then: str, now: str, differs: bool) -> None:
     notes = [*image_changes(BackupSet("id", "shop", 0, images={"db": then}), {"db": now, "new": "web:1"})]
-    assert notes == [f"db runs {now}, but the set was taken with {then}, in revision 0"] * differs
+    assert notes == [f"db runs {now}, but the backup was taken with {then}, in revision 0"] * differs
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_a_restore_that_outruns_its_cancellation_reports_its_success() -> None:
     assert (ended.state, ended.error, ended.warning) == (
         "succeeded",
         "",
-        "it was too late to go back: cancelled by ann",
+        "it was too late to roll back: cancelled by ann",
     )
 
 

@@ -231,7 +231,7 @@ def test_a_rollback_runs_no_old_migration(shop: Shop, capsys: pytest.CaptureFixt
     assert shop.version() == "1"
     assert shop.migrations() == 2
     assert "do not run again: migrate" in output
-    assert output.count("the data has not gone back") == 1
+    assert output.count("the data was not rolled back") == 1
     web = shop.laptop.get("/v1/stacks/shop/spec")["Services"]["web"]
     assert [*web["DependsOn"]] == ["db"], "a restore of the database must stop it"
     again = shop.laptop.post("/v1/stacks/shop/rollback/plan", {})["stack"]["notes"]

@@ -376,7 +376,7 @@ def test_the_plan_looks_images_up_with_a_login_that_the_install_adds(laptop: Lap
     laptop.write("shop", web={"image": "team/web:1"})
     laptop.project.sim.world.registry["team/web:1"] = f"sha256:{'1' * 64}"
     laptop.project.sim.world.registry_refusal = (403, docker_hub.DENIED)
-    assert "asks for a login" in laptop.plan()
+    assert "asks for credentials" in laptop.plan()
     laptop.secrets.put("hub", b"hunter2")
     login = '[registries."docker.io"]\nusername = "ann"\npassword_file = "secrets/hub.age"\n'
     laptop.folder.settings_path.write_text(login)
@@ -395,7 +395,7 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     write("web:1")
     laptop.install()
     write("web:2")
-    with pytest.raises(CommandError, match=r"the deploy is held.*needs secret.*--no-backup"):
+    with pytest.raises(CommandError, match=r"the deploy is blocked.*needs secret.*--no-backup"):
         laptop.install()
     assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), StackOptions(no_backup=True)).lines)
     deliver_stacks(laptop, laptop.read(), StackOptions(timeout_s=60, no_backup=True))
@@ -418,7 +418,7 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     files = request(replace(laptop.read()[0].spec, rollback_on_failure=True))
     [change] = laptop.run(laptop.project.core.commands.apply(files, Caller("ann")))
     with pytest.raises(
-        CommandError, match=r"(?s)was rolled back.*has not gone back.*`skep stack restore shop --at \w+`"
+        CommandError, match=r"(?s)was rolled back.*data was not rolled back.*`skep stack restore shop --at \w+`"
     ):
         wait.wait_for(laptop, [wait.Goal(change.key, change.generation, own=True)], 300)
 

@@ -279,7 +279,7 @@ def test_a_lost_store_is_replaced_only_with_adopt() -> None:
 def test_a_first_server_can_be_dropped_before_it_has_founded() -> None:
     site = Site().list([A, B])
     site.network.broken.add("first")
-    assert f"Mend the cause on {A}" in failure(site)
+    assert f"Fix the cause on {A}" in failure(site)
     site.network.broken.clear()
     site.list([B]).install()
     site.check_installed()

@@ -285,7 +285,7 @@ def test_a_pinned_build_that_this_host_has_lost_points_to_resolve() -> None:
     [
         ("own:1", "Add the image to Images of the groups, or push it."),
         ("later:1", "Build or pull the image on this host."),
-        ("typo:1", "Push the image, or fix its name or the login."),
+        ("typo:1", "Push the image, or fix its name or the credentials."),
     ],
 )
 def test_the_advice_for_a_failed_pull_follows_its_cause(image: str, advice: str) -> None:

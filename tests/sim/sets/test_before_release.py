@@ -110,7 +110,7 @@ def test_a_failed_backup_holds_the_deploy_until_a_retry() -> None:
         await app.send(rollback_on_failure=True)
         await app.reach("dump")
         await app.core.sets.cancel("shop", "bob")
-        assert "held, because the backup before it failed: cancelled by bob" in await stated(app, "DeployFailed", 60)
+        assert "blocked, because the backup before it failed: cancelled by bob" in await stated(app, "DeployFailed", 60)
         await app.restart()
         assert await needs_you(app) == {"DeployFailed": "skep stack retry shop"}
         assert (image(app), (await app.core.catalog.require(SHOP)).generation) == ("web:1", 2)
@@ -145,7 +145,7 @@ async def test_the_flag_goes_past_a_backup_that_is_under_way(app: Application) -
     await app.settle()
     assert (image(app), [transfer.state for transfer in backups(app)]) == ("web:2", ["cancelled"])
     await app.core.commands.rollback(SHOP, None, ANN)
-    assert "the release took no set" in await stated(app, "DataNotRolledBack")
+    assert "the release took no backup" in await stated(app, "DataNotRolledBack")
 
 
 @with_application
@@ -308,7 +308,7 @@ async def test_a_new_policy_restarts_nothing_and_outlasts_a_rollback(app: Applic
     app.db["x-skep"] = commands
     plan = await app.deploy()
     assert plan.totals.restarts == 0
-    assert "volume shop_data joins its stack's set" in "".join(plan.notes)
+    assert "volume shop_data joins its stack's backup" in "".join(plan.notes)
     assert COMMANDS["dump"] not in repr(plan) + repr(await app.core.status.history(SHOP, hidden=True))
     assert not (await app.deploy()).notes
     await app.core.commands.rollback(SHOP, None, ANN)

@@ -48,7 +48,7 @@ async def test_a_stopped_database_is_loaded_as_it_will_start(app: Application) -
     [copy] = [str(job.spec) for job in app.swarm.services.listed() if job.name.startswith("skep-copy")]
     assert ("db:18" in copy, "PASSWORD=changed" in copy) == (True, True)
     restore = await app.result()
-    assert (restore.state, "shop_db runs db:18, but the set" in restore.warning) == ("succeeded", True)
+    assert (restore.state, "shop_db runs db:18, but the backup" in restore.warning) == ("succeeded", True)
 
 
 @with_application
@@ -63,7 +63,7 @@ async def test_a_plan_knows_a_renamed_database_and_says_that_it_has_ended(app: A
     app.swarm.services.end("shop_base", 1, 1)
     await app.sim.clock.sleep(5)
     notes = str((await app.plan(RESTORE)).notes)
-    for text in ("shop_base runs web:2, but the set", "shop_base has ended", "shop_data is made anew from the dump"):
+    for text in ("shop_base runs web:2, but the backup", "shop_base has ended", "shop_data is recreated from the dump"):
         assert text in notes
 
 

@@ -76,7 +76,7 @@ def test_the_lock_of_a_dead_prune_is_a_problem_that_names_its_holder(kind, atten
         lock(app, exclusive=True)
         await app.start(kind, force=True)
         problem = (await app.problems(120))["RepositoryLocked"]
-        assert (problem.attention, problem.cause) == (attention, f"its lock holds up the {kind} of stack shop")
+        assert (problem.attention, problem.cause) == (attention, f"its lock blocks the {kind} of stack shop")
         assert "locked by root@laptop (PID 7), whose lock is 6m" in problem.error
         assert "`restic unlock --remove-all`" in (await app.core.sets.get(app.name)).message
         assert app.serving(DATA)

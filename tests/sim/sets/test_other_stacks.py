@@ -132,7 +132,7 @@ async def test_the_sets_of_a_removed_stack_are_listed_and_restored(app: Applicat
     listed = await app.core.sets.backups("shop")
     assert [found.id for found in listed.sets] == [backup.set_id]
     assert "`skep stack restore OTHER --stack shop`" in listed.notes[0]
-    with pytest.raises(NotFoundError, match="stack shop was removed, and its sets remain"):
+    with pytest.raises(NotFoundError, match="stack shop was removed, and its backups remain"):
         await app.start(RESTORE)
     await deploy_copy(app)
     with pytest.raises(NotFoundError, match=r"there is no stack cpoy.*copy"):

@@ -207,7 +207,11 @@ async def test_a_restore_needs_force_and_names_each_difference(app: Application)
     await app.start(RESTORE, force=True)
     restore = await app.result()
     assert (restore.state, [part.volume for part in restore.parts]) == ("succeeded", [DATA, UPLOADS])
-    for text in ("has no volume shop_new", "shop_old of the set is not restored", "runs web:2, but the set was taken"):
+    for text in (
+        "has no volume shop_new",
+        "shop_old of the backup is not restored",
+        "runs web:2, but the backup was taken",
+    ):
         assert text in restore.warning
     del app.db["x-skep"]
     await app.open()

@@ -93,7 +93,7 @@ def test_a_later_file_changes_single_keys(compose: bool) -> None:
         (DUMP, "pg_dump -h ${SKEP_HOST}", "10: services.db.x-skep.dump: write $$SKEP_HOST"),
         ("test: pg_isready -h 127.0.0.1", "disable: true", "11: services.db.x-skep.load: waits for the service's"),
         ("pg_isready -h 127.0.0.1", "[NONE]", "11: services.db.x-skep.load: waits for the service's"),
-        ("while: running", "keep: {last: 1}", "16: volumes.uploads.x-skep.backup.keep: a volume in the stack's set"),
+        ("while: running", "keep: {last: 1}", "16: volumes.uploads.x-skep.backup.keep: a volume in the stack's backup"),
         ("while: running", "drill: '@daily'", "16: volumes.uploads.x-skep.backup.drill: is not supported; move it"),
     ],
 )

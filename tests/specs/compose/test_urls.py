@@ -42,7 +42,7 @@ def test_unusual_url_is_accepted(url: str) -> None:
     [
         ("url", "shop.example.org", "must start with https://"),
         ("url", "", "must start with https://"),
-        ("url", "https://ann:hunter2@shop.example.org", "must not contain a login"),
+        ("url", "https://ann:hunter2@shop.example.org", "must not contain credentials"),
         ("url", "https://ann:hunter2/x@shop.example.org", "must have a valid host"),
         ("url", "https:///health", "must have a valid host"),
         ("url", "https://shop..org", "must have a valid host"),
@@ -56,9 +56,9 @@ def test_unusual_url_is_accepted(url: str) -> None:
         ("connect_to", "host:0", "must be HOST or HOST:PORT"),
         ("expect_status", 502, "must be"),
         ("ca_file", "absent", "can't read"),
-        ("ca_file", "key", "must hold certificates in PEM form"),
-        ("ca_file", "damaged", "holds a damaged certificate"),
-        ("ca_file", "bundle", "must hold at most 64 KiB"),
+        ("ca_file", "key", "must contain certificates in PEM form"),
+        ("ca_file", "damaged", "contains a damaged certificate"),
+        ("ca_file", "bundle", "must contain at most 64 KiB"),
     ],
 )
 def test_mistake_is_one_error_with_its_place(key: str, value: object, start: str) -> None:

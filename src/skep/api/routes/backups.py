@@ -61,7 +61,7 @@ class RestoreBody(_TransferBody):
 
     atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
     node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. noSave:
-    take no snapshot of that data, which gives up the way back. ignoreSpace: go ahead even if the data may not fit.
+    take no snapshot of that data, so it cannot be undone. ignoreSpace: go ahead even if the data may not fit.
     anyVersion: restore a database's files even if its image may be unable to read them. The other fields are as for a
     backup.
     """

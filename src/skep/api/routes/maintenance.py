@@ -53,7 +53,7 @@ class MaintainBody(Body):
 class ResumeRoundBody(Body):
     """A request to continue a stopped round.
 
-    ignore: further nodes that are neither checked nor maintained. force: go past the present obstacle, unless it is
+    ignore: additional nodes that are neither checked nor maintained. force: override the current obstacle, unless it is
     the quorum. why: a reason, shown in events.
     """
 
@@ -81,7 +81,7 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
 
     @router.get(path, response_model=response_schema(Round), operation_id="get_maintenance", name="maintenance")
     async def get(name: ClusterName) -> Round:
-        """Show the cluster's present round of maintenance, or else its last one."""
+        """Show the cluster's current round of maintenance, or else its last one."""
         return await rounds.get(name)
 
     @router.post(path, operation_id="start_maintenance", status_code=201, **changes)

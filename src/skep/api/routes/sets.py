@@ -27,7 +27,7 @@ from skep.model.sets import (
     StackTransferRequest,
 )
 
-NOT_READ = "reading a repository requires skep:admin, so only the last set is listed"
+NOT_READ = "reading a repository requires skep:admin, so only the last backup is listed"
 
 
 class StackBackupBody(Body):
@@ -48,9 +48,9 @@ class StackBackupBody(Body):
 
 
 class StackDrillBody(StackBackupBody):
-    """A request for a trial restore of a stack's set into scratch volumes.
+    """A request for a test restore of a stack's backup into scratch volumes.
 
-    atSeconds: take the newest set up to this Unix time. setId: take the set whose ID starts so. node: run on this
+    atSeconds: take the newest backup up to this Unix time. setId: take the one whose ID starts so. node: run on this
     node. ignoreSpace: go ahead even if the data may not fit. The other fields are as for a backup.
     """
 
@@ -69,10 +69,10 @@ class StackDrillBody(StackBackupBody):
 
 
 class StackRestoreBody(StackDrillBody):
-    """A request to restore a stack from a set.
+    """A request to restore a stack from a backup.
 
     node: gets the volumes that have no working node. force: go ahead even if data is replaced. noSave: take no
-    snapshot of that data, which gives up the way back. sourceStack: read the sets of this other stack, which may have
+    snapshot of that data, so it cannot be undone. sourceStack: read the backups of this other stack, which may have
     been removed, and match the volumes by their keys. anyVersion: restore a database's files even if its
     image may be unable to read them. services: restore only the volumes that these services write, also from a backup
     that has only dumps. The other fields are as for a drill.
@@ -107,7 +107,7 @@ def sets_router(transfers: StackTransfers) -> APIRouter:
 
     @router.get("/{name}/backups", response_model=listed, operation_id="list_stack_backups", responses=problems(502))
     async def backups(name: str, request: Request, repository: str = "", stored: bool = False) -> StackBackupsView:
-        """List a stack's sets and transfers. stored: list only the last set, and start no job that reads the
+        """List a stack's backups and transfers. stored: list only the last backup, and start no job that reads the
         repository. Viewers may not start that job."""
         is_denied = not (stored or may_change(request))
         found = await transfers.backups(name, repository, stored=stored or is_denied)

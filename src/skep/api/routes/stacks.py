@@ -95,7 +95,7 @@ class StackDeployBody(StackPlanBody):
 
 
 class ConfirmBody(Body):
-    """A confirmation of a stack's deploy. mark: the one that the stack was applied with."""
+    """A confirmation of a stack's deploy. mark: the content hash that the stack was applied with."""
 
     mark: Mark
 

@@ -18,7 +18,7 @@ CHECKS_NAMED = 2
 
 
 def doctor(client: Client, name: str | None, form: str) -> None:
-    """Find the faults of a Swarm that Docker does not report.
+    """Find the problems of a Swarm that Docker does not report.
 
     Checks the quorum, the nodes, the proxies, the free addresses, and the traffic between containers on different
     nodes. It starts probes on each node, and removes them again. Exits 1 if a check has failed or could not be made.

@@ -135,7 +135,7 @@ def _domain_lines(plan: View) -> Iterator[str]:
         yield "No turn stops the service, the database or the only proxy of a domain."
     yield "If a domain's DNS leads to one host alone, the domain is down during that host's turn."
     if len(plan["proxyNodes"]) > 1:
-        yield plain(f"To avoid that, use an address that follows the proxies on {', '.join(plan['proxyNodes'])}.")
+        yield plain(f"To avoid that, use a floating IP for the proxies on {', '.join(plan['proxyNodes'])}.")
     yield ""
 
 
@@ -242,7 +242,7 @@ _STATES = {
 
 
 _FORCIBLE = ("drain", "test", "settle", "spread")
-"""The steps whose failures --force goes past. It never overrules a node that is down, or the quorum."""
+"""The steps whose failures --force overrides. It never overrules a node that is down, or the quorum."""
 
 
 def _stop_text(round: View) -> str:
@@ -257,7 +257,7 @@ def _stop_text(round: View) -> str:
         lines.append(f"The outage of {', '.join(down)} lasts until node {node} is active again.")
     lines.append(f"After you have fixed the cause, run: {command} --resume")
     if round["step"] in _FORCIBLE:
-        lines.append(f"To go past this obstacle, run: {command} --resume --force")
+        lines.append(f"To override this check, run: {command} --resume --force")
     lines += [
         f"To go on without {'this' if node else 'a'} node, run: {command} --resume --ignore {node or 'NODE'}",
         f"To end the round, and activate the node that it has drained, run: {command} --cancel",

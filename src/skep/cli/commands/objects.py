@@ -176,7 +176,7 @@ def rollback(
 def free(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
     """Stop managing a {kind} and leave it running.
 
-    The {members} stay as they are. Apply the spec again to take them back.
+    The {members} stay as they are. Apply the spec again to manage them again.
 
     \b
     Example:

@@ -107,7 +107,7 @@ def _values_to_change(folder: Folder) -> Iterator[str]:
     if passwords:
         yield f"The backups' passwords: {_listed(passwords)}. Run `restic key add` first."
     if has_ca(folder):
-        yield "The CA: run `skep certs ca --force`, `skep certs renew` and `skep install`, and export the clients anew."
+        yield "The CA: run `skep certs ca --force`, `skep certs renew` and `skep install`, and re-export the clients."
     if others := set(secret_names(folder)) - credentials - passwords - {STORE_KEY}:
         yield f"The secrets {_listed(others)}. Change a database's password in the database first."
 

@@ -20,10 +20,10 @@ from skep.model.sizes import size_text
 
 
 def backup(client: Client, name: str, confirmed: bool, form: str, **options: Any) -> None:
-    """Back up all volumes of a stack as one set.
+    """Back up all volumes of a stack together.
 
     Services with a `dump` go on running. The writers of the other volumes freeze for a moment, stop once or go on, as
-    `while` in their policy says. The plan names the data that stays outside the set.
+    `while` in their policy says. The plan names the data that is left out.
 
     \b
     Examples:
@@ -49,12 +49,12 @@ def restore(
     """Restore the volumes of a stack, or of some services.
 
     Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
-    the services run. Then it stops them, saves the present data, and starts them when all volumes are back.
+    the services run. Then it stops them, saves the current data, and starts them when all volumes are back.
 
     With SERVICE, only the volumes that it writes go back, and only their users and dependants stop. This also takes a
     backup that has only dumps, such as one from before a release.
 
-    With --stack, the set is another stack's, which stays untouched and may have been removed. Volumes are matched by
+    --stack takes the backup of another stack, which stays as it is and may have been removed. Volumes are matched by
     their keys in the stack files. A volume that another stack mounts is refused.
 
     \b
@@ -78,10 +78,10 @@ def restore(
 def drill(
     client: Client, name: str, at: Mapping[str, object] | None, node: str | None, form: str, **options: Any
 ) -> None:
-    """Prove that a stack's newest set restores.
+    """Test that a stack's newest backup restores.
 
-    Restores the set into scratch volumes, runs `load` and `verify` against copies of the services, and removes all of
-    that again. The stack's own services and volumes are not touched.
+    Restores the backup into scratch volumes, runs `load` and `verify` against copies of the services, and removes all
+    of that again. The stack's own services and volumes are not touched.
 
     \b
     Examples:
@@ -140,15 +140,15 @@ def cancel(client: Client, name: str, form: str, **options: Any) -> None:
 
     \b
     Examples:
-      skep stack cancel shop --wait --why "wrong set"
+      skep stack cancel shop --wait --why "wrong backup"
     """
     _Requests(client, name, form).cancel(**options)
 
 
 def backups(client: Client, name: str, repository: str, form: str) -> None:
-    """List a stack's sets, and its backups, restores and drills.
+    """List a stack's backups, and its backup, restore and drill runs.
 
-    Both lists begin with the newest. skep reads the sets from the repository, with a short job. If that fails, it lists
+    The newest come first. skep reads the backups from the repository, with a short job. If that fails, it lists
     only the last one, and exits 1. The stack may have been removed.
 
     \b
@@ -174,10 +174,10 @@ def _backups_lines(found: View) -> Iterator[str]:
     if found["sets"]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"])))
     elif not found["errors"]:
-        yield plain(f"skep knows no set of stack {found['stack']}.")
+        yield plain(f"skep knows no backup of stack {found['stack']}.")
     if dumps := found.get("dumps"):  # an older server sends none
         command = restore_command(found["stack"], services=_dumped_services(dumps[0]))
-        yield from ("", plain(f"These backups have only dumps. To restore one, run: {command} --at SET"))
+        yield from ("", plain(f"These backups have only dumps. To restore one, run: {command} --at ID"))
         yield from show_whole(volume_tables.sets(dumps))
     yield from remark_lines(found)
     if found["transfers"]:
@@ -193,7 +193,7 @@ def _drill_advice(found: View) -> str:
     is_busy = any(transfer["state"] == "running" for transfer in found["transfers"])
     if is_busy or not (found["sets"] and found["policy"]):
         return ""
-    return plain(f". To test the newest set, run: skep stack drill {found['stack']} --wait")
+    return plain(f". To test the newest backup, run: skep stack drill {found['stack']} --wait")
 
 
 def _contents_lines(transfer: View) -> Iterator[str]:
@@ -220,8 +220,7 @@ class _Requests(TransferRequests):
 
     def result(self, ended: View) -> str:
         stack = ended["stack"]
-        noun = "backup" if ended.get("dumpsOnly") else "set"
-        name = f"{noun} {short_id(ended['setId'])}"
+        name = f"backup {short_id(ended['setId'])}"
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             subject = f"Only the dumps of stack {stack} are" if ended.get("dumpsOnly") else f"Stack {stack} is"

@@ -56,7 +56,7 @@ def plan(client: Client, branch: str | None, form: str) -> int:
     emit(found, form, lambda: [*plan_lines(found)])
     flush()
     if found["hold"]:
-        raise CommandError(plain(f"the commit would be held: {found['hold']}"))
+        raise CommandError(plain(f"the commit would be blocked: {found['hold']}"))
     if failed := [f"stack/{stack['name']}" for stack in found["stacks"] if stack["action"] == "fail"]:
         raise CommandError(plain(f"the commit would fail for {', '.join(failed)}"))
     has_changes = any(stack["action"] in ("deploy", "remove") for stack in found["stacks"])

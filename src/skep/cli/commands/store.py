@@ -49,5 +49,5 @@ def _notes(done: "MoveResult") -> list[str]:
     return [
         *notes,
         f"Run `skep serve --store {done.target} --state-dir DIR` on that server's host, with its state directory as "
-        "DIR. Otherwise these groups are on hold.",
+        "DIR. Otherwise these groups are blocked.",
     ]

@@ -19,7 +19,7 @@ def ls(client: Client, cluster: str, form: str) -> None:
     """List the local volumes, with their nodes, sizes and backups.
 
     SIZE is as of the last backup, restore or move, and BACKUP is the age of the last good backup. Running copies,
-    old copies, and each stack's last set and drill follow the table.
+    old copies, and each stack's last backup and drill follow the table.
 
     Exits 1 if a Swarm is unreachable. Its volumes are listed as last seen, with the state `unknown`.
 
@@ -72,7 +72,7 @@ def rm(
     force: bool,
     form: str,
 ) -> None:
-    """Give a volume's data up, so that its machine may be replaced.
+    """Delete a volume's data, so that its machine may be replaced.
 
     Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it shows the plan,
     and asks on a terminal. A volume that a service mounts needs --force: the service then starts on an empty volume on

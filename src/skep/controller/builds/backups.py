@@ -246,7 +246,9 @@ class BuildBackups:
         if not unread:
             return Done()
         names = joined([*map(readable, sorted(unread))])
-        return Done((f"repository {transfer.repository} lacks {names}, so a rebuild from this set needs the source",))
+        return Done(
+            (f"repository {transfer.repository} lacks {names}, so a rebuild from this backup needs the source",)
+        )
 
     async def _read(self, transfer: StackTransfer, node: Node, saved: SavedBuild) -> None:
         """Read a snapshot. After a failure, the next round saves it again, which heals a repaired repository."""

@@ -121,7 +121,7 @@ class Commands:
         if seen is None or not seen.desired.blocked:
             return await self._homes.noted(change)
         effects = tuple(one for one in change.effects if one.effect == "remove")
-        return replace(change, effects=effects, remarks=(Remark(f"on hold: {seen.desired.hold}"),))
+        return replace(change, effects=effects, remarks=(Remark(f"blocked: {seen.desired.hold}"),))
 
     # --- Delete and free
 
@@ -187,7 +187,7 @@ class Commands:
         notes = await self._volumes.notes_on_free(key)
         own = [await self._catalog.get(key), *await self._observations.owned_by(key)]
         if any(one and stopped_by(one) for one in own):
-            notes = (*notes, f"what is stopped stays stopped. To start it, take the {key.kind} back first")
+            notes = (*notes, f"stopped services stay stopped. To start them, apply the {key.kind} again first")
         change = await self._kinds[key.kind].free(key, forget)
         await self._event_log.flush()
         return replace(change, remarks=(*change.remarks, *as_notes(notes)))

@@ -119,7 +119,7 @@ class Rebuilds:
         unknown = {image for plan in ready for image in plan.images.unknown}
         notes = [*plans.kept_lines(facts), *(note for plan in ready for note in plan.images.notes)]
         if pinned := [name for plan in ready for name in plan.images.by_service]:
-            notes.append(f"These services get the image digests of their sets: {', '.join(pinned)}.")
+            notes.append(f"These services get the image digests of their backups: {', '.join(pinned)}.")
         notes += (f"Warning: {text}" for plan in ready for text in plan.risks)
         notes += (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, facts))
         return RebuildView(

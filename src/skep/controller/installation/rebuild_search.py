@@ -167,7 +167,7 @@ class RebuildSearch:
             answer = answers[image or workload.image]
             if image and answer is None:
                 lost = f"the registry has lost {image}, which {workload.name} ran at the backup"
-                images.notes.append(f"Warning: {lost}. It starts with the tag's present image, if there is one")
+                images.notes.append(f"Warning: {lost}. It starts with the tag's current image, if there is one")
                 continue
             if not isinstance(answer, PinnedImage):
                 images.unknown.add(workload.image)

@@ -51,7 +51,7 @@ class Rounds:
         self._event_log = events
 
     async def get(self, cluster: str) -> Round:
-        """The cluster's present round, or else its last one."""
+        """The cluster's current round, or else its last one."""
         if self._parts.observations.is_follower:
             await self.records.load()
         if (stored := self.records.of(cluster).last) is None:
@@ -179,7 +179,7 @@ class Rounds:
     # --- Open rounds
 
     async def resume(self, cluster: str, by: Caller, ignored: Sequence[str] = (), *, force: bool = False) -> Round:
-        """Continue a stopped round. A running one takes `ignored` and `force` too, and so goes past a wait."""
+        """Continue a stopped round. A running one takes `ignored` and `force` too, and so skips a wait."""
         before = await self.get(cluster)
         if self._parts.queue.mounts.has_found_files:  # the user may have removed them
             await self._parts.queue.mounts.for_request(cluster, wanted=may_have_data)

@@ -423,7 +423,7 @@ class Volumes:
             raise RefusedError(f"cluster {cluster} needs no pins: its settings say shared_volumes = true")
         users = [spec for spec in survey.specs if any(is_local(m) and m.source == volume for m in spec.mounts)]
         if users and not any(volume in kept_volumes(spec) for spec in users):
-            raise RefusedError(f"volume {volume} is disposable. To pin it, deploy {users[0].name} without that mark")
+            raise RefusedError(f"volume {volume} is disposable. To pin it, deploy {users[0].name} without that setting")
 
     async def _look(self, cluster: str, survey: VolumeSurvey, volume: str, node_id: str) -> VolumePresence:
         """Ask the nodes which of them have the volume, unless it stays where it is."""

@@ -82,7 +82,7 @@ class StackTransferPlanner:
         """The error for a stack that does not exist."""
         if self.records.document(name).last_good:
             return NotFoundError(
-                f"stack {name} was removed, and its sets remain: see `skep stack backups {name}`. To restore one, "
+                f"stack {name} was removed, and its backups remain: see `skep stack backups {name}`. To restore one, "
                 f"deploy the stack again, or fill another with `{restore_command('OTHER', name)}`"
             )
         names = (other.key.name for other in await self.cluster_volumes.catalog.list(Kind.STACK) if not other.removed)
@@ -118,7 +118,7 @@ class StackTransferPlanner:
         """Read the present state of the stack's services, and of the Swarm. Raises RefusedError on a plain Engine."""
         if self.cluster_volumes.is_plain(stack.cluster):
             raise RefusedError(
-                f"stack {stack.name} runs on a plain Engine, and sets need a Swarm. Use `skep volume backup` there"
+                f"stack {stack.name} runs on a plain Engine, and its backup needs a Swarm. Use `skep volume backup`"
             )
         found = {name: await self.cluster_volumes.catalog.get(spec.key) for name, spec in stack.services.items()}
         workloads = {name: workload for name, workload in found.items() if workload}
@@ -294,7 +294,7 @@ class StackTransferPlanner:
         warnings = choice.passed_over(listing, backup, request.at_s)
         if wants_newest and last_good and not is_last_good_here and last_good.set_s > backup.time_s:
             other = last_good.repository
-            warnings.append(f"repository {other} has a newer set. To take it, add --from {other}")
+            warnings.append(f"repository {other} has a newer backup. To take it, add --from {other}")
         notes = choice.unscheduled_notes(listing, backup) if wants_newest else []
         return backup, warnings, [*notes, *choice.newer_dump_notes(listing, backup, request.at_s)]
 
@@ -331,7 +331,7 @@ class StackTransferPlanner:
         # The snapshot of the overwritten data is a write to the repository, and such writes may be paused.
         saves_old_data = not volumes_request.no_save and any(item.must_save for item in volumes_plan.items)
         if saves_old_data and (
-            paused := self.jobs.pause.refusal("To replace the data with no way back, add --no-save")
+            paused := self.jobs.pause.refusal("To replace the data without saving it first, add --no-save")
         ):
             raise RefusedError(paused)
         sources = other_stacks.source_notes(backup) if request.source_stack else ()

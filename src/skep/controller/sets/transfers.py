@@ -397,7 +397,9 @@ class StackTransfers:
                 if backup.is_whole:
                     sets.append(records.listed_set(backup, name))
                 else:
-                    errors.append(f"the set of {time_text(backup.time_s)} in {name} cannot be restored: {backup.fault}")
+                    errors.append(
+                        f"the backup of {time_text(backup.time_s)} in {name} cannot be restored: {backup.fault}"
+                    )
             unsealed = dumps_of(listing, observed.stack.cluster, observed.stack.name)
             dumps += (records.listed_set(backup, name) for backup in unsealed)
         return sets, dumps, errors
@@ -405,6 +407,6 @@ class StackTransfers:
 
 def _removed_note(stack: str) -> str:
     return (
-        f"stack {stack} does not exist, and no retention forgets its sets. To restore one, deploy the stack again, or "
+        f"stack {stack} does not exist, and its backups never expire. To restore one, deploy the stack again, or "
         f"fill another with `{restore_command('OTHER', stack)}`"
     )

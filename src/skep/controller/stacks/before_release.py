@@ -137,4 +137,4 @@ def _held(document: SpecDocument, cause: str) -> Gated:
     """Close the gate with a failure, which holds the deploy until a user acts."""
     cause = "; ".join(cause.splitlines()).rstrip(".")
     retry = f"To try again, run `skep stack retry {document.key.name}`"
-    return Gated(failure=f"the deploy is held, because the backup before it failed: {cause}. {retry}. {WAY_PAST}")
+    return Gated(failure=f"the deploy is blocked, because the backup before it failed: {cause}. {retry}. {WAY_PAST}")

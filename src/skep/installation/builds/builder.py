@@ -200,7 +200,7 @@ class FolderBuilder:
         self._address = next((address for address in choices if address in usable), "")
         if not self._address:
             subject = f"the builder {self._setting} does not answer" if self._setting else "no host answers"
-            yield f"{subject}. Mend that, or name another host as `builder` in skep.toml"
+            yield f"{subject}. Fix that, or name another host as `builder` in skep.toml"
         for build in (due.build for due in self._due):
             if is_path(build.context) and not local_path(self._folder.path, build.context).is_dir():
                 yield str(build.place.fault(f"the context {self._place(build)} is no folder on this computer"))

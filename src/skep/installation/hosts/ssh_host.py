@@ -209,7 +209,7 @@ class SshHost:
         holder = session.stderr.strip().rpartition("\n")[2]
         raise RefusedError(
             f"{self.address} is locked by {holder}. The lock ends with that command, or {self._silence_s:g} s after "
-            "its computer falls silent"
+            "its computer stops responding"
         )
 
     async def examine(self, peers: Collection[str] = ()) -> HostState:
@@ -324,7 +324,7 @@ class SshHost:
         return RejectedError(f"{self.address}: the server did not come up: {why}{ending}")
 
     async def go_back(self) -> bool:
-        return bool(await self._change("go back to the former program", scripts.GO_BACK))
+        return bool(await self._change("roll back to the previous program", scripts.GO_BACK))
 
     async def remove_source(self) -> None:
         await self._change("remove the installation's key", scripts.REMOVE_SOURCE)

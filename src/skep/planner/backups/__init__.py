@@ -13,7 +13,7 @@ a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* desc
   *confirmed*, or tagged as a backup, only if the writers were seen stopped throughout its pass, unless the user asks
   for `while: running`. If the stop reaches its deadline, the backup fails and the writers start again.
   `freezes.py` explains the backup `while: frozen`, which needs no stop.
-- A restore is safe because it first reads the wanted snapshot, saves the present data (unless `--no-save`), and reads
+- A restore is safe because it first reads the wanted snapshot, saves the current data (unless `--no-save`), and reads
   that back. A failure returns to the saved data. If it cannot, the copy stays marked, and no service starts on it.
 - A move is safe because it never writes the source. The pin moves only once the target is complete, and no job can
   still write it. A failure before that starts the services on the source again. The old copy stays in either case.

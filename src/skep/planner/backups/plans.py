@@ -564,7 +564,7 @@ def _passed_over(chosen: Snapshot, listed: Listing) -> Iterator[str]:
     for origin, last in last_by_origin.items():
         if origin not in (chosen.origin, listed.origin):
             yield (
-                f"this passes over the backups of {chosen.volume} from before cluster {chosen.cluster} was rebuilt, or "
+                f"this skips the backups of {chosen.volume} from before cluster {chosen.cluster} was rebuilt, or "
                 f"from a namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, "
                 f"against {size_text(chosen.size_bytes)}. To take it, run {_restore_command(last)}"
             )
@@ -782,7 +782,7 @@ def _copy_lines(stored: StoredTransfer, services: str) -> Iterator[str]:
 def _save_lines(stored: StoredTransfer) -> Iterator[str]:
     if TransferStep.SAVE in stored.steps:
         for item in overwritten_items(stored):
-            yield f"save the present data of {item.volume} on {stored.transfer.target}, and read it back"
+            yield f"save the current data of {item.volume} on {stored.transfer.target}, and read it back"
 
 
 def _volumes_text(transfer: Transfer) -> str:
@@ -805,7 +805,7 @@ def _losses(stored: StoredTransfer) -> Iterator[str]:
         target = stored.target_of(item)[1]
         has_backup = item.snapshot or item.is_dump
         if has_backup and item.must_save and TransferStep.SAVE not in stored.steps:
-            yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
+            yield f"the current data of volume {volume} on {target} is not saved, so nothing can bring it back"
         if item.awaits:
             yield f"volume {volume} goes to {target} without its data"
         elif not has_backup:

@@ -159,7 +159,7 @@ def policy_notes(
     new = _backups_by_volume(after, can_freeze=can_freeze)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
-            change = "joins its stack's set" if volume in members else "is no longer backed up"
+            change = "joins its stack's backup" if volume in members else "is no longer backed up"
             yield Remark(f"volume {volume} {change}. Its snapshots stay in repository {old[volume].policy.to}")
         elif new.get(volume) != old.get(volume):
             yield Remark(_backups_text(volume, new[volume], now_s))

@@ -263,7 +263,7 @@ def lock_problems(active: Sequence[Transfer | StackTransfer]) -> list[ProblemVie
         has_restore = any(transfer.kind is TransferKind.RESTORE for transfer in waiting)
         advice = "Wait for the lock's holder, or remove its lock if it is dead."
         if has_restore:
-            advice += " A restore with --no-save needs no lock, and has no way back."
+            advice += " A restore with --no-save needs no lock, and cannot be undone."
         noun, subject = noun_and_name(waiting[0])
         problem = ProblemView(
             id=f"{REPOSITORY}/{name}/Lock",
@@ -272,7 +272,7 @@ def lock_problems(active: Sequence[Transfer | StackTransfer]) -> list[ProblemVie
             subject=name,
             name=name,
             reason="RepositoryLocked",
-            cause=f"its lock holds up {listing(sorted({*map(subject_of, waiting)}))}",
+            cause=f"its lock blocks {listing(sorted({*map(subject_of, waiting)}))}",
             error=waiting[0].lock,
             next="skep retries",
             advice=advice,

@@ -32,9 +32,9 @@ _STEPS = {
     TransferStep.FIRST_SAVE: "saving the current data on {target} before the stop",
     TransferStep.FIRST_READ_BACK: "checking before the stop that the saved data can be read",
     TransferStep.MEASURE: "looking for data on {target}",
-    TransferStep.SAVE: "saving the present data on {target}",
+    TransferStep.SAVE: "saving the current data on {target}",
     TransferStep.READ_BACK: "checking that the saved data can be read",
-    TransferStep.KEEP: "confirming the snapshot of the present data",
+    TransferStep.KEEP: "confirming the snapshot of the current data",
     TransferStep.FIRST_BACKUP: "copying to {repository} before the stop",
     TransferStep.FIRST_RESTORE: "copying to {target} before the stop",
     TransferStep.WATCH: "watching for changes on {source}",
@@ -46,7 +46,7 @@ _STEPS = {
     TransferStep.STOP: "stopping {services}",
     TransferStep.BACKUP: "copying to {repository}",
     TransferStep.RESTORE: "copying to {target}",
-    TransferStep.MARK: "marking the new volumes as partial",
+    TransferStep.MARK: "marking the new volumes as incomplete",
     TransferStep.LOAD: "waiting until the dumps are loaded",
     TransferStep.UNDO: "returning to the earlier data on {target}",
     TransferStep.PIN: "setting the pin",
@@ -69,14 +69,14 @@ def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
     intact = f". The data on {transfer.target} is untouched."
     if transfer.step is TransferStep.READ and cause is Cause.DAMAGED:
         if transfer.stack:
-            return f"{intact} Choose another set with --at"
+            return f"{intact} Choose another backup with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
     prevents_saving = cause in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE)
     if not (transfer.step in SAVING and prevents_saving):
         return ""
     if transfer.kind is TransferKind.MOVE:
         return f"{intact} To give that old copy up, run `skep volume rm {volume} --node {transfer.target}`"
-    return f"{intact} To replace it with no way back, add --no-save"
+    return f"{intact} To replace it without saving it first, add --no-save"
 
 
 def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
@@ -100,11 +100,10 @@ def last_scheduled_notes(newest: BackupSet | Snapshot, backups: Iterable[BackupS
     scheduled = [backup for backup in backups if backup.reason is SetReason.SCHEDULE]
     if newest.reason is SetReason.SCHEDULE or not scheduled:
         return []
-    noun = "set" if isinstance(newest, BackupSet) else "backup"
     how = "by hand" if newest.reason is SetReason.MANUAL else "before a release"
     last = max(scheduled, key=lambda backup: backup.time_s)
     way = f"For the last scheduled one, of {time_text(last.time_s)}, add --at {last.id[:ID_SHOWN]}"
-    return [f"this {noun} was taken {how}. {way}"]
+    return [f"this backup was taken {how}. {way}"]
 
 
 def noun_and_name(transfer: Transfer | StackTransfer | Reservation) -> tuple[str, str]:

@@ -95,7 +95,7 @@ _HEADLINES = {
     Cause.LOCKED: "repository {repository} is locked by another job",
     Cause.READ_ONLY: "repository {repository} accepts no writes",
     Cause.UNDELETED: "repository {repository} has refused to delete files. If it is append-only, remove `keep` from "
-    "its policies, and run `restic forget --prune` with a login that may delete",
+    "its policies, and run `restic forget --prune` with credentials that may delete",
     Cause.DISK_FULL: "the disk of {node} or of repository {repository} is full",
     Cause.INCOMPLETE: "some files on {node} could not be read",
     Cause.DAMAGED: "repository {repository} is damaged",

@@ -148,7 +148,7 @@ def _target_refusals(
             yield from filter(None, [plans.why_no_single_copy(survey, volume)])
         elif pin and not pin.exempt and pin.node_id != node.id:
             yield (
-                f"volume {volume} is not in the set, and would keep its services on node {pin.node_name}. Run `skep "
+                f"volume {volume} is not in the backup, and would keep its services on node {pin.node_name}. Run `skep "
                 f"stack stop {request.stack}` and `skep volume restore {volume} --node {node.name}` first"
             )
     if why := plans.why_closed(node):
@@ -347,7 +347,7 @@ def _restore_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str
     yield from (f"check that the snapshot of {item.volume} can be read" for item in overwritten if not item.is_dump)
     if TransferStep.SAVE in stored.steps:
         for item in overwritten:
-            yield f"save the present data of {item.volume} on {item.target}, and read it back"
+            yield f"save the current data of {item.volume} on {item.target}, and read it back"
     if order:
         yield from plans.restore_stop_lines(stored, ", ".join(reversed(order)))
     for item in stored.items:

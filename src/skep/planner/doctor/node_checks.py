@@ -108,7 +108,7 @@ def _certificates(node: Node, report: NodeReport, context: Context) -> _Verdict 
     if (left_s := root.until_s - now_s) < ROOT_WARNING_S:
         advice = "run `docker swarm ca --rotate` on a manager"
         return _trouble(left_s < ROOT_FAILED_S), f"the Swarm's root certificate {_expires(left_s)}", advice
-    return _ok("no certificate is near its end")
+    return _ok("no certificate expires soon")
 
 
 def _expires(left_s: float) -> str:

@@ -23,7 +23,7 @@ ADVICE = {
     f"`{INSTALL}`. {_RECOVER} If the Swarm is lost, run `{INSTALL} --restore`.",
     "StackRemoved": f"Run `{INSTALL}` to deploy it again. Or remove the stack, and its folder in stacks/.",
     "RetentionHeld": f"{{advice}} `{INSTALL}` does that, except for a stack that was changed by hand.",
-    "ImagePullFailed": f'{{advice}} A login goes into [registries."HOST"] of skep.toml, followed by `{INSTALL}`.',
+    "ImagePullFailed": f'{{advice}} Credentials go into [registries."HOST"] of skep.toml, followed by `{INSTALL}`.',
     **dict.fromkeys(("RolloutFailed", "DeployFailed", "RevisionFailed", "RollFailed", "Unplaceable"), _CHANGED),
     **dict.fromkeys(("ProgressDeadlineExceeded", "PromotedByHand"), _CHANGED),
     **dict.fromkeys(("ReceiverFailed", "CheckFailed", "RetentionFailed"), _CHANGED),

@@ -160,7 +160,7 @@ RULES = {
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
-    "DeployHeld": Rule(AT_ONCE, "the deploy of generation {generation} is held", _FIX_AND_RETRY, _RETRY, ""),
+    "DeployHeld": Rule(AT_ONCE, "the deploy of generation {generation} is blocked", _FIX_AND_RETRY, _RETRY, ""),
     "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
     "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
@@ -185,7 +185,9 @@ RULES = {
     "PartitionSuspected": Rule(
         AT_ONCE, "most engines are unreachable", "Check the network of skep's host.", _CLUSTERS, _WHEN_IT_RESPONDS
     ),
-    "ImagePullFailed": Rule(AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the login."),
+    "ImagePullFailed": Rule(
+        AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the credentials."
+    ),
     "CrashLooping": Rule(AT_ONCE, "containers keep exiting", "Read their output, and fix the cause.", _LOGS),
     FREQUENT_CRASHES: Rule(
         AT_ONCE,
@@ -218,7 +220,7 @@ RULES = {
     "HostDown": Rule(
         ELECTION_S, "a host is down", "Bring it back, or remove it from LogicalIDs.", next="skep waits for it to return"
     ),
-    "Held": Rule(WAITING_S, "on hold", next="skep continues when the cause is gone"),
+    "Held": Rule(WAITING_S, "blocked", next="skep continues when the cause is gone"),
     "NotReady": Rule(WAITING_S, "waiting to continue"),
     "RolledBack": Rule(WAITING_S, "rolling back a failed release", command="skep {kind} history {name}"),
     "Removing": Rule(NEVER, "being deleted"),
@@ -257,7 +259,7 @@ _PULL_ADVICE = {
 _PULL_LIMIT = Rule(
     AT_ONCE,
     "cannot pull image {image}, because the registry's pull limit is reached",
-    "Add a login for the registry, which raises the limit, or wait until the limit resets.",
+    "Add registry credentials, which raise the limit, or wait until the limit resets.",
 )
 
 TAKE_LEAD = "skep leader take"
@@ -289,7 +291,7 @@ SIDE_RULES = {
     "DataNotRolledBack": Rule(
         AT_ONCE,
         "was rolled back, but its data was not",
-        "Check the application. To keep the present data and clear this notice, run `skep stack backup {name}`.",
+        "Check the application. To keep the current data and clear this notice, run `skep stack backup {name}`.",
         "skep stack backups {name}",
         "",
     ),

@@ -53,7 +53,7 @@ _NO_MANAGER = "none of its known managers manages the Swarm now", "Check Docker 
 _CAUSES_AND_ADVICE = {
     ManagerFault.LOCKED: ("the Swarm is locked", "Run `docker swarm unlock` on each locked manager."),
     ManagerFault.NO_LEADER: ("the Swarm has no quorum", "Start the missing managers."),
-    ManagerFault.DENIED: ("skep cannot log in to the managers", "Fix the login. The Swarm itself may be well."),
+    ManagerFault.DENIED: ("skep cannot log in to the managers", "Fix the login. The Swarm itself may be healthy."),
     ManagerFault.SILENT: ("no manager has responded yet", "If this lasts, check the managers and the network."),
     ManagerFault.STARTING: ("the managers are starting", "If this lasts, check the network between them."),
     ManagerFault.UNREACHABLE: ("skep cannot reach a manager", "Start the managers, or fix the connection."),

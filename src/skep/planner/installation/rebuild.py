@@ -210,7 +210,7 @@ def _version_refusal(mismatch: Mismatch, fill: Fill, findings: RebuildFacts) -> 
     for backup in reversed(sets_of(findings.listings[fill.repository], findings.cluster, fill.stack)):
         if backup.is_whole and any(part.volume == mismatch.volume and part.is_dump for part in backup.parts):
             refusal = mismatch.refusal(backup.time_s, f"skep install --restore --at {time_text(backup.time_s)}")
-            return f"{refusal}. --at takes the other stacks back to that time too"
+            return f"{refusal}. --at restores the other stacks to that time too"
     return mismatch.refusal()
 
 
@@ -260,7 +260,7 @@ def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
     sets = () if cover.is_own else sets_of(listing, cluster, cover.stack)
     sets = [backup for backup in sets if is_taken_by(backup, findings.at_s)]
     when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
-    why = f": {sets[-1].fault or 'the last set of its stack lacks it'}" if sets else ""
+    why = f": {sets[-1].fault or 'the last backup of its stack lacks it'}" if sets else ""
     unsealed = dumps_of(listing, cluster, cover.stack, findings.at_s)
     if dumps := [backup for backup in unsealed if any(part.volume == cover.volume for part in backup.parts)]:
         why += f". It has a dump of {time_text(dumps[-1].time_s)}, without the stack's files"
@@ -369,7 +369,7 @@ def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
     yield from passed_over(findings.listings[fill.repository], fill.backup, findings.at_s, is_rebuild=True)
     yield from newer_dump_notes(findings.listings[fill.repository], fill.backup, findings.at_s, _AFTER_REBUILD)
     if others := [part.volume for part in fill.backup.parts if part.volume not in fill.nodes]:
-        yield f"the set of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
+        yield f"the backup of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
     for workload in services_of(fill.stack, findings.workloads).values():
         image = fill.backup.images.get(workload.name, workload.image)
         if image != workload.image and not is_of_tag(image, workload.image):

@@ -99,7 +99,7 @@ def _copied_folder(survey: InstallationSurvey) -> Iterator[str]:
     dropped = named(host for host in survey.unlisted if host.swarm.id)
     if dropped and survey.consent.new_swarm:
         yield (
-            f"--new-swarm cannot found one: {kept} still is in the Swarm of {dropped}. For a second site, list only "
+            f"--new-swarm cannot create one: {kept} still is in the Swarm of {dropped}. For a second site, list only "
             f"new hosts. To remove {dropped} from that Swarm, omit the flag"
         )
     elif dropped and not kept and not survey.consent.overwrite:
@@ -216,7 +216,7 @@ def _founding(survey: InstallationSurvey) -> Iterator[str]:
     is_resumed = any(host.setup for host in survey.keepers)
     unknown = [host for host in survey.hosts if host.swarm.membership is not Membership.NONE and not is_resumed]
     if survey.silent or unknown:
-        yield "skep founds a Swarm only if all hosts answer, because any of them may be in one:"
+        yield "skep creates a Swarm only if all hosts answer, because any of them may be in one:"
         yield from skipped_lines(survey)
         yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
     if not survey.had_swarm and survey.silent.keys() - set(survey.wanted.listed):

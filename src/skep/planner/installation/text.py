@@ -20,7 +20,7 @@ _TEXTS = {
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
     Act.GRANT: "set up the managers' SSH keys and logins",
     Act.INSTALL_GIT: "install git, with an SSH client and CA certificates",
-    Act.REMOVE_SOURCE: "remove the installation's key, and the source's login and files",
+    Act.REMOVE_SOURCE: "remove the installation's key, and the source's credentials and files",
     Act.TRY_BACKUP: "back up skep's state, if it can be read",
     Act.BACK_UP: "back up skep's state",
     Act.REVIVE: "start the server",
@@ -167,7 +167,7 @@ def _source_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str
         yield "Managers get the installation's age key. It opens all secrets of the folder, also in its git history."
         yield f"Whoever can push to the branch {source.branch} of {source.url} has root on all hosts."
         if source.url.startswith("http://"):
-            yield "Warning: use HTTPS or SSH. With http://, anyone on the network path can read the login and get root."
+            yield "Warning: use HTTPS or SSH. With http://, anyone on the network path can read the token and get root."
     if plan.hosts_of(Act.REMOVE_SOURCE):
         yield "Warning: pull first. Without [source], this folder is deployed. That undoes each commit that it lacks."
         for address in (address for address in survey.wanted.managers if address in survey.skipped):

@@ -84,7 +84,7 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
         broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
     last_by_origin = {backup.origin: backup for backup in others if backup.is_whole}
     return broken + [
-        f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
+        f"this skips the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
         f"{size_text(chosen.size_bytes)}. To take it, run {command_for(last, is_rebuild=is_rebuild)}"
         for origin, last in last_by_origin.items()

@@ -45,7 +45,7 @@ def translated(backup: BackupSet, stack: CoveredStack) -> tuple[BackupSet, list[
     if not targets:
         keys = listing([_key(part.volume, backup.stack) for part in backup.parts])
         raise RefusedError(
-            f"no volume of stack {stack.name} matches one in set {backup.id[:ID_SHOWN]} of stack {backup.stack}. "
+            f"no volume of stack {stack.name} matches one in backup {backup.id[:ID_SHOWN]} of stack {backup.stack}. "
             f"Give its volumes the same keys, and deploy it: {keys}"
         )
 
@@ -59,8 +59,8 @@ def translated(backup: BackupSet, stack: CoveredStack) -> tuple[BackupSet, list[
     )
     images = {renamed(service): image for service, image in backup.images.items()}
     warnings = [
-        f"volume {part.volume} of the set is not restored, because stack {stack.name} has no volume with the key "
-        f"{_key(part.volume, backup.stack)} that a set can hold"
+        f"volume {part.volume} of the backup is not restored, because stack {stack.name} has no volume with the key "
+        f"{_key(part.volume, backup.stack)} that a backup can include"
         for part in backup.parts
         if part.volume not in targets
     ]

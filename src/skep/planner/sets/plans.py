@@ -171,7 +171,7 @@ def _recipes(stack: CoveredStack) -> dict[str, str]:
 def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
     """The volumes that a backup saves. Raises RefusedError if there is none."""
     if not observed.members_to_save:
-        refusal = f"stack {observed.stack.name} has no volume that a set can hold"
+        refusal = f"stack {observed.stack.name} has no volume that a backup can include"
         raise RefusedError("\n".join((refusal, *_outsiders(observed.stack))))
     return [
         TransferItem(
@@ -197,7 +197,9 @@ def backup_notes(observed: StackObservation) -> Iterator[Remark]:
     for member in (member for member in stack.members if member.dumped_by):
         name = stack.services[member.dumped_by].name
         if member.dumped_by in observed.stopped:
-            yield Remark(f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump")
+            yield Remark(
+                f"{name} is stopped, so the backup gets the files of volume {member.volume} in place of a dump"
+            )
             continue
         unsaved = "whose other files, such as settings, are not saved"
         yield Remark(f"the backup holds the dump of {name} in place of volume {member.volume}, {unsaved}")
@@ -230,7 +232,7 @@ def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup:
     """
     loaders = _loaders(stack)
     fill = dict(request.fill)
-    name = f"set {backup.id[:ID_SHOWN]}"
+    name = f"backup {backup.id[:ID_SHOWN]}"
     wanted = fill or loaders
     parts = [part for part in backup.parts if request.kind is DRILL or part.volume in wanted]
     refusals = [f"{name} has no volume {volume}" for volume in sorted(fill.keys() - {part.volume for part in parts})]
@@ -283,9 +285,9 @@ def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
     members = _loaders(stack)
     parts = {part.volume for part in backup.parts}
     for volume in (volume for volume in members if volume not in parts):
-        yield f"the set has no volume {volume}, which stays as it is, and may not match the others"
+        yield f"the backup has no volume {volume}, which stays as it is, and may not match the others"
     for volume in sorted(parts.difference(members)):
-        yield f"volume {volume} of the set is not restored, because the stack's sets no longer hold it"
+        yield f"volume {volume} of the backup is not restored, because the stack's backups no longer include it"
 
 
 def image_notes(observed: StackObservation, backup: BackupSet) -> Iterator[str]:
@@ -316,15 +318,15 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
             shows_digests = tag == old_tag
             now = image if shows_digests else tag
             then = backup.images[name] if shows_digests else old_tag
-            yield f"{name} runs {now}, but the set was taken with {then}, in revision {backup.revision}"
+            yield f"{name} runs {now}, but the backup was taken with {then}, in revision {backup.revision}"
 
 
 def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
     """What a restore does not bring back."""
     for item in (item for item in stored.items_by_volume.values() if item.is_dump):
-        yield f"volume {item.volume} is made anew from the dump, and loses each database, user or setting not in it"
+        yield f"volume {item.volume} is recreated from the dump, and loses each database, user or setting not in it"
     for name in (stack.services[part.service].name for part in stored.transfer.parts if part.recipe and part.service):
-        yield f"the superuser of {name} keeps its present password, and all other users get theirs from the dump"
+        yield f"the superuser of {name} keeps its current password, and all other users get theirs from the dump"
     yield from _outsiders(stack)
     yield "the restore changes no image and runs no job, such as a migration"
 
@@ -391,7 +393,7 @@ def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[st
         yield f'{lack} `verify` command, so the drill can only report "{Proof.FILES}"{counts}'
     for name, spec in stack.services.items():
         if options_of(spec).verify and name not in verified:
-            yield f"{spec.name} is not verified, because the set has none of its volumes"
+            yield f"{spec.name} is not verified, because the backup has none of its volumes"
 
 
 # --- Space

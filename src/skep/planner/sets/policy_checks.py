@@ -52,7 +52,7 @@ def set_faults(
     whiles = {volume for service in contents.services for volume, _ in service.options.whiles}
     for outsider in (outsider for outsider in data.outside if outsider.source in whiles):
         yield Fault(
-            f"the volume is outside the stack's set: {outsider.reason.text}", f"volumes.{outsider.source}.{_PATH}"
+            f"the volume is outside the stack's backup: {outsider.reason.text}", f"volumes.{outsider.source}.{_PATH}"
         )
     for service in (service for service in contents.services if service.options.has_jobs or service.options.dump_of):
         spec = services[service.name]
@@ -92,12 +92,12 @@ def _command_faults(
         yield key, "needs a service that keeps running, but this one is a job"
     if not (volume or options.is_dumped or options.load):
         if not any(member.volume in mounted and not member.dumped_by for member in data.members):
-            yield key, "has nothing to verify: the service has no dump, and mounts no files of the stack's set"
+            yield key, "has nothing to verify: the service has no dump, and mounts no files of the stack's backup"
         return
     if not (volume in mounted and (options.database or (options.dump and options.load))):
         yield "dump", "needs `load`, and a volume of the service in `dump_of`"
     elif outsider := next((outsider for outsider in data.outside if outsider.source == volume), None):
-        yield "dump_of", f"volume {volume} is outside the stack's set: {outsider.reason.text}"
+        yield "dump_of", f"volume {volume} is outside the stack's backup: {outsider.reason.text}"
     elif all(mount.read_only for mount in spec.mounts if mount.source == volume):
         yield "dump_of", f"the service mounts volume {volume} read-only, so `load` could not fill it"
     elif others := [name for name, other in services.items() if other is not spec and _dumped(other) == volume]:
@@ -290,14 +290,14 @@ def leaving_notes(
 ) -> Iterator[Remark]:
     """Name what the stack's sets no longer cover."""
     if new is None:
-        yield Remark(f"stack {stack} is no longer backed up as one. Its sets stay in repository {old.policy.to}")
+        yield Remark(f"stack {stack} is no longer backed up as one. Its backups stay in repository {old.policy.to}")
         return
     covered = {member.volume for member in new.data.members} | backup_policies(specs).keys()
     dumped = {member.volume for member in new.data.members if member.dumped_by}
     for member in old.data.members:
         if member.volume not in covered:
-            yield Remark(f"volume {member.volume} is no longer backed up. Its data expires with the earlier sets")
+            yield Remark(f"volume {member.volume} is no longer backed up. Its data expires with the earlier backups")
         elif member.dumped_by and member.volume not in dumped:
             yield Remark.warning(
-                f"the earlier sets have a dump of {member.volume}, which cannot be restored without `load`"
+                f"the earlier backups have a dump of {member.volume}, which cannot be restored without `load`"
             )

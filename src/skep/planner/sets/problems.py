@@ -126,7 +126,7 @@ def _problem(
     }
     advice = {
         BACKUP: f"Fix the cause. The next good backup ends this problem. To take one: `skep stack backup {stack}`.",
-        DRILL: "Its backups may not restore. Fix the cause, and take a new backup if the set is at fault. The next "
+        DRILL: "Its backups may not restore. Fix the cause, and take a new backup if the last one is damaged. The next "
         f"drill that passes ends this problem. To run one: `skep stack drill {stack}`.",
         RESTORE: "Fix the cause, and repeat the restore. This problem ends then, or after a day.",
     }

@@ -23,9 +23,9 @@ _STEPS = {
     StackStep.VOLUMES: ("working on the volumes", ""),
     StackStep.INIT: ("creating repository {repository}", ""),
     StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),
-    StackStep.SEAL: ("sealing the set", "seal the set, which makes it count"),
+    StackStep.SEAL: ("marking the backup as complete", "mark the backup as complete"),
     StackStep.BUILDS: ("saving the builds", "save the builds that repository {repository} lacks"),
-    StackStep.ABORT: ("taking the way back", ""),
+    StackStep.ABORT: ("rolling back", ""),
     StackStep.CLEAN: ("removing the jobs and scratch volumes", "remove the jobs and scratch volumes"),
 }
 """Two texts for each step: one for its progress, and one for plans."""
@@ -75,7 +75,7 @@ def event_of(transfer: StackTransfer) -> tuple[str, str]:
 def _results(transfer: StackTransfer) -> list[str]:
     outage = f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}"
     source = f" of stack {transfer.source_stack}" if transfer.source_stack else ""
-    noun = "dumps" if transfer.dumps_only else "set"
+    noun = "dumps" if transfer.dumps_only else "backup"
     return [
         f"only the volumes of {listing(list(transfer.selected))}" if transfer.selected else "",
         f"{noun} {transfer.set_id[:ID_SHOWN]}{source} of {time_text(transfer.set_s)} in {transfer.repository}",

@@ -282,7 +282,7 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         return _with_saved_dumps(stored)
     if volume_transfer and volume_transfer.transfer.state is TransferState.SUCCEEDED:
         # The volumes have the restored data after all, so the restore counts as a success.
-        stored = _warned(stored, f"it was too late to go back: {error}")
+        stored = _warned(stored, f"it was too late to roll back: {error}")
         return replace(_with(stored, error="", failed_step=None), outcome=None)
     return _with(stored, error=f"{error.removesuffix('.')}. {_describe_volumes(volume_transfer)}")
 
@@ -314,7 +314,7 @@ def why_not_cancellable(stored: StoredStackTransfer, volume_transfer: StoredTran
     if stored.has_begun(StackStep.CLEAN):
         return "it only has to clean up"
     if stored.has_begun(StackStep.SEAL):
-        return "its set is complete"
+        return "its backup is complete"
     if stored.transfer.kind is RESTORE and volume_transfer and not volume_transfer.outcome:
         return volume_steps.why_not_cancellable(volume_transfer)
     return ""
@@ -560,7 +560,7 @@ def _shrunk_dump(stored: StoredStackTransfer, volume: str, last: StackPartView |
         return ""
     return (
         f"{stack}_{new.service} may have lost data: its dump has {size_text(new.size_bytes or 0)}, and the last one "
-        f"had {size_text(last.size_bytes or 0)}. `skep stack backups {stack}` lists the earlier sets"
+        f"had {size_text(last.size_bytes or 0)}. `skep stack backups {stack}` lists the earlier backups"
     )
 
 

@@ -46,7 +46,7 @@ def hold_text(record: SourceRecord) -> str:
     held = record.held
     if held and record.swap.added:
         return swap_text(record.swap)
-    way = "If that is meant, remove them with `skep stack rm`, and the rest of the commit follows"
+    way = "If that is intended, remove them with `skep stack rm`, and the rest of the commit follows"
     return f"the commit removes more than half of the source's stacks: {', '.join(held)}. {way}" if held else ""
 
 
@@ -137,7 +137,7 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
         problem = _problem(site, "SourcePaused", state_of(record)[1], advice, "skep source resume")
         yield replace(problem, attention=Attention.ON_PURPOSE, since_s=record.paused.since_s)
     elif record.outage:
-        advice = f"Check the git server. After a change of [source] or its login, run `{INSTALL}`."
+        advice = f"Check the git server. After a change of [source] or its credentials, run `{INSTALL}`."
         problem = _problem(site, "SourceUnreachable", "skep cannot read the branch, so no push is deployed", advice)
         attention = Attention.NEEDS_YOU if now_s - record.outage_s >= OUTAGE_S else Attention.UNDER_WAY
         yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")

@@ -178,13 +178,13 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
         if (deploy := revision.deploy) and deploy.set_id:
             source = "" if policy and policy.to == deploy.set_repository else f" --from {deploy.set_repository}"
             services = deploy.set_services
-            backup = f"the dump of {', '.join(services)}" if services else "the set"
+            backup = f"the dump of {', '.join(services)}" if services else "the backup"
             rest = ". The other volumes were not saved, and stay as they are" if services else ""
             if any(later.deploy and later.deploy.later_set_id for later in undone):
                 rest += f". `skep stack backups {stack}` also lists newer dumps, from after a failed release"
             return (
-                f"the data has not gone back. To return to {backup} from before generation {revision.generation}, and "
-                f"lose all changes since {time_text(deploy.set_s)}, run "
+                f"the data was not rolled back. To return to {backup} from before generation {revision.generation}, "
+                f"and lose all changes since {time_text(deploy.set_s)}, run "
                 f"`{restore_command(stack, services=services)} --at {deploy.set_id}{source}`{rest}"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
@@ -193,7 +193,7 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
 def unsaved_note(stack: str) -> str:
     """The notice for a rollback of a release that took no set."""
     return (
-        f"the data has not gone back, and the release took no set. To return to an earlier one, choose it in "
+        f"the data was not rolled back, and the release took no backup. To return to an earlier one, choose it in "
         f"`skep stack backups {stack}`, and run `skep stack restore {stack} --at TIME`"
     )
 

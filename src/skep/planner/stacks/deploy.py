@@ -104,7 +104,7 @@ class ClusterFacts:
     object_error: the reason why a network, config or secret is missing. With `needs_deploy`, retries cannot help.
     refusal: the reason why this deploy must not start, if any.
     unmanaged: the full names of services that have the stack's label but no workload.
-    is_outrun: the deploy is held because later ones, which the store has lost, have followed it.
+    is_outrun: the deploy is blocked because later ones, which the store has lost, have followed it.
     unapplied: the networks and volumes that keep other settings than the file has.
     volume_originals: as in `Record`. Unknown during a hold.
     """

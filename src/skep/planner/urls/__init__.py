@@ -4,7 +4,7 @@ target: a domain of a service, or the host of its URL, with the request that tes
 proxy: a task that publishes the port of HTTPS on one node (`proxies.py`).
 probe: the requests to all targets of a service, through DNS and through each proxy.
 disruption: a known event that may explain a failure, such as a stopped database or a node that is down.
-confirmed: the targets have answered after the proxies had time to read the service's present labels.
+confirmed: the targets have answered after the proxies had time to read the service's current labels.
 
 Read `targets.py` first, and then `watch.py`, which follows a service from probe to probe. A failure that lasts is a
 problem, unless a user, a backup or a round has planned it. `disruptions.py` finds the disruptions. `advice.py` and

@@ -178,8 +178,8 @@ def _backup(volumes: Section, key: str) -> Section:
 def _check_member(backup: Section, report: Report) -> None:
     """Report each key but `while` in the `backup` of a volume that belongs to the stack's set."""
     for key in (key for key in backup if key != "while"):
-        advice = "Move it to the top-level x-skep.backup, or add `to` for a policy outside the set"
-        report.error(backup.at(key), f"a volume in the stack's set has only its own `while`. {advice}")
+        advice = "Move it to the top-level x-skep.backup, or add `to` for a policy outside the stack's backup"
+        report.error(backup.at(key), f"a volume in the stack's backup has only its own `while`. {advice}")
 
 
 def _check_policy(backup: Section, report: Report) -> None:

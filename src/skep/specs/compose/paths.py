@@ -331,7 +331,7 @@ def _full_folder_fault(use: _Use, found: Sequence[str], cause: str) -> str:
     written = use.mount[RELATIVE]
     references = (_reference(key, use.target, name) for key, name in listed.items())
     definitions = (f"{key}: {{file: {_scalar(written, name)}}}" for key, name in listed.items())
-    more = ", and likewise for its further files" if len(found) > len(listed) else ""
+    more = ", and likewise for its other files" if len(found) > len(listed) else ""
     return (
         f"{cause}, which the hosts do not have. "
         f"(1) For settings, replace the mount by `configs: [{', '.join(references)}]`, and add "
