@@ -19,9 +19,8 @@ from skep.cli.command_table import (
     WAITS,
     WHY,
 )
-from skep.cli.folder_option import folder_option
 from skep.cli.parameters import Command
-from skep.cli.parser import TableCommand, summary
+from skep.cli.parser import TableCommand, folder_option, summary
 
 PAGE = Path(__file__).parents[2] / "docs/reference/commands.md"
 COMMON = (DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)

@@ -8,7 +8,7 @@ import pytest
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.forward import session
-from skep.cli.forward.local_port import LOOPBACK, listening
+from skep.cli.forward.forwarder import LOOPBACK, listening
 from skep.cli.values import PortPair, port_pair
 from skep.controller.operations.forward_sessions import Hold
 from skep.model.errors import NotFoundError, RefusedError

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from skep.cli.forward.local_port import LOOPBACK
+from skep.cli.forward.forwarder import LOOPBACK
 from skep.controller.operations.forward_sessions import Hold
 from skep.model.forward import ForwardTarget
 from tests.api.front_double import FrontDouble

@@ -1,6 +1,6 @@
 """The outages that `skep status` names."""
 
-from skep.cli.outage_lines import outage_lines
+from skep.cli.domain_lines import outage_lines
 from skep.cli.output import moment
 from skep.model.domain_history import DomainHistoryView, Outage
 from tests.cli.top.overviews import as_json

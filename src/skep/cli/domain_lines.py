@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from skep.cli.output import INDENT, display_width, plain
+from skep.cli.output import INDENT, display_width, moment, plain
+from skep.model.durations import age_text
 
 View = Mapping[str, Any]
 
@@ -21,6 +22,14 @@ RESULTS = {
 
 DOWN = ("failing", "halted", "stopped")
 """The states in which visitors get no answer."""
+
+DAY_S = 86_400.0
+
+OUTAGE_NAMES_MAX = 3
+"""The most domains that one line names. The others are counted."""
+
+SAME_OUTAGE_S = 45.0
+"""Two outages that begin and end this close together are the same one. Services are probed at different moments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,3 +232,37 @@ def _notes(domain: Domain) -> Iterator[tuple[str, str]]:
 
 def _host(proxy: View) -> str:
     return f"{proxy['node']} ({proxy['address']})"
+
+
+# --- Past outages
+
+
+def outage_lines(histories: Sequence[View]) -> list[str]:
+    """The last outage of any domain in /v1/domains. The day's longest follows, so that a short one cannot hide it."""
+    outages = [{**outage, "name": history["name"]} for history in histories for outage in history["outages"]]
+    if not outages:
+        return []
+    last = max(outages, key=lambda outage: outage["startSeconds"])
+    lines = [_outage_line("Current outage" if last["isOngoing"] else "Last outage", last, outages)]
+    recent = [outage for outage in outages if outage["endSeconds"] > histories[0]["untilSeconds"] - DAY_S]
+    longest = max(recent, key=_length_s, default=last)
+    if not _is_same_outage(longest, last):
+        lines.append(_outage_line("Longest in 24 h", longest, outages))
+    return lines
+
+
+def _outage_line(label: str, outage: View, outages: Sequence[View]) -> str:
+    names = sorted({other["name"] for other in outages if _is_same_outage(other, outage)})
+    more = f" and {len(names) - OUTAGE_NAMES_MAX} more" if len(names) > OUTAGE_NAMES_MAX else ""
+    bound = "at least " if outage["mayBeLonger"] else ""
+    when = f"from {moment(outage['startSeconds'])} for {bound}{age_text(_length_s(outage))}"
+    return INDENT + plain(f"{label}: {', '.join(names[:OUTAGE_NAMES_MAX])}{more}, {when}: {outage['reason']}")
+
+
+def _length_s(outage: View) -> float:
+    return float(outage["endSeconds"] - outage["startSeconds"])
+
+
+def _is_same_outage(one: View, other: View) -> bool:
+    is_close = all(abs(one[edge] - other[edge]) <= SAME_OUTAGE_S for edge in ("startSeconds", "endSeconds"))
+    return is_close and one["isOngoing"] == other["isOngoing"]

@@ -9,9 +9,9 @@ from click.shell_completion import CompletionItem
 import skep
 from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, DAILY, SECTIONS, STACK_TASKS, STARTS_A_SERVER, TASKS
 from skep.cli.completion import complete_names
-from skep.cli.folder_option import folder_option
 from skep.cli.hints import COMMAND_HINTS, option_hint
 from skep.cli.parameters import Command
+from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder
 
 HELP_WORDS = {
     "group": {"name": "workers", "members": "machines", "kept": " Your own hosts are never destroyed."},
@@ -60,6 +60,29 @@ def _help_all_option(text: str) -> click.Option:
             context.exit()
 
     return click.Option(["--help-all"], is_flag=True, is_eager=True, expose_value=False, callback=show, help=text)
+
+
+def folder_option(*, hidden: bool = False) -> click.Option:
+    """The option -C. It selects the installation while the line is parsed, so shell completion follows it too."""
+    return click.Option(
+        ["-C", "--folder", "installation_folder"],
+        metavar="FOLDER",
+        multiple=True,
+        expose_value=False,
+        hidden=hidden,
+        callback=_select_folder,
+        shell_complete=click.Path(file_okay=False).shell_complete,
+        help=f"The installation. [default: here or above, or else {FOLDER_VARIABLE}]",
+    )
+
+
+def _select_folder(_context: click.Context, _option: click.Parameter, paths: tuple[str, ...]) -> None:
+    for path in paths:
+        if not path:  # usually an unset variable in a script
+            raise click.BadParameter("the folder's name is empty")
+        if FOLDER_FLAG.path is not None and real_folder(FOLDER_FLAG.path) != real_folder(path):
+            raise click.BadParameter(f"name one installation, not both {FOLDER_FLAG.path} and {path}")
+        FOLDER_FLAG.path = path
 
 
 class TableCommand(click.Command):

@@ -4,7 +4,7 @@ import shlex
 import sys
 from collections.abc import Sequence
 
-from skep.cli.env_advice import announce_format, history_advice, untracked_warning
+from skep.cli.commands.secrets import announce_format, history_advice, untracked_warning
 from skep.cli.errors import CommandError
 from skep.cli.output import emit, plain, say
 from skep.cli.secret_input import read_value

@@ -6,8 +6,7 @@ from contextlib import suppress
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.forward.container_port import ContainerPorts
-from skep.cli.forward.forwarder import Forwarder
-from skep.cli.forward.local_port import listening
+from skep.cli.forward.forwarder import Forwarder, listening
 from skep.cli.forward.session import targets
 from skep.cli.values import PortPair
 from skep.installation.folder import Folder

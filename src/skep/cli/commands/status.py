@@ -6,9 +6,8 @@ from collections.abc import Sequence
 import skep
 from skep.cli import source_tables, tables
 from skep.cli.client import Client
-from skep.cli.domain_lines import domain_lines, domains
+from skep.cli.domain_lines import domain_lines, domains, outage_lines
 from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
-from skep.cli.outage_lines import outage_lines
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 
