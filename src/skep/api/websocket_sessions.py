@@ -1,16 +1,17 @@
-"""The parts that the WebSockets of `exec` and `forward` share: the first message, the last one, and disconnects."""
+"""The parts that the WebSockets of `exec` and `forward` share: the routes, first and last messages, and disconnects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
 import msgspec
-from fastapi import Response
+from fastapi import APIRouter, Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.error_body import Problem, problem_response
-from skep.api.errors import problem_of
+from skep.api.errors import COMMON_ERRORS, problem_of, problems
 from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.json import JsonObject
 
@@ -21,13 +22,31 @@ Message = TypeVar("Message")
 Start = TypeVar("Start")
 
 
-def upgrade_required(command: str) -> Response:
-    """The response to a plain request for the WebSocket of this command."""
-    text = f"this path requires a WebSocket: use `skep {command}`, or see docs/internals/api.md"
-    return problem_response(426, Problem(text, "UpgradeRequired"), {"Upgrade": "websocket"})
+def session_router(
+    command: str, run: Callable[[WebSocket], Awaitable[JsonObject]], summary: str, description: str
+) -> APIRouter:
+    """A command's WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
+    path = f"/{{name}}/{command}"
+    router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
+
+    @router.get(
+        path,
+        operation_id=command,
+        summary=summary,
+        description=f"{description} docs/internals/api.md has the messages.",
+        status_code=101,
+        response_class=Response,
+        response_description="A WebSocket",
+    )
+    async def require_upgrade(name: str) -> Response:
+        text = f"this path requires a WebSocket: use `skep {command}`, or see docs/internals/api.md"
+        return problem_response(426, Problem(text, "UpgradeRequired"), {"Upgrade": "websocket"})
+
+    router.add_websocket_route(path, partial(_serve_session, run))
+    return router
 
 
-async def serve_session(run: Callable[[WebSocket], Awaitable[JsonObject]], socket: WebSocket) -> None:
+async def _serve_session(run: Callable[[WebSocket], Awaitable[JsonObject]], socket: WebSocket) -> None:
     """Run one session on a WebSocket. `run` returns its last message.
 
     Errors are sent as messages, because a browser cannot read the response to a failed handshake.

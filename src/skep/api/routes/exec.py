@@ -5,18 +5,15 @@ from functools import partial
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, Response
+from fastapi import APIRouter
 from starlette.websockets import WebSocket
 
-from skep.api.errors import COMMON_ERRORS, problems
-from skep.api.websocket_sessions import receive, receive_start, serve_session, upgrade_required, while_connected
+from skep.api.websocket_sessions import receive, receive_start, session_router, while_connected
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.model.errors import Fault, InvalidError
 from skep.model.exec import ExecRequest, ExecTarget
 from skep.model.json import JsonObject
 from skep.ports import Process
-
-PATH = "/{name}/exec"
 
 SHELL = ("sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
 """The default command."""
@@ -53,16 +50,9 @@ _MESSAGES: "msgspec.json.Decoder[_Start | _Resize | _Eof]" = msgspec.json.Decode
 
 
 def exec_router(sessions: ExecSessions) -> APIRouter:
-    """The WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
-    router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
-
-    @router.get(PATH, operation_id="exec", status_code=101, response_class=Response, response_description="A WebSocket")
-    async def run_command(name: str) -> Response:
-        """Run a command in a replica, such as `web.3`, over a WebSocket. docs/internals/api.md has the messages."""
-        return upgrade_required("exec")
-
-    router.add_websocket_route(PATH, partial(serve_session, partial(_run, sessions)))
-    return router
+    """The routes of `skep exec`."""
+    description = "Run a command in a replica, such as `web.3`, over a WebSocket."
+    return session_router("exec", partial(_run, sessions), "Run Command", description)
 
 
 async def _run(sessions: ExecSessions, socket: WebSocket) -> JsonObject:

@@ -6,17 +6,14 @@ from functools import partial
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, Response
+from fastapi import APIRouter
 from starlette.websockets import WebSocket
 
-from skep.api.errors import COMMON_ERRORS, problems
-from skep.api.websocket_sessions import receive, receive_start, serve_session, upgrade_required, while_connected
+from skep.api.websocket_sessions import receive, receive_start, session_router, while_connected
 from skep.controller.operations.forward_sessions import ForwardSessions
 from skep.model.errors import Fault, InvalidError
 from skep.model.forward import PORT_MAX, ForwardTarget
 from skep.model.json import JsonObject
-
-PATH = "/{name}/forward"
 
 
 class _Start(msgspec.Struct, tag="start", forbid_unknown_fields=True):
@@ -29,18 +26,9 @@ _MESSAGES = msgspec.json.Decoder(_Start)
 
 
 def forward_router(sessions: ForwardSessions) -> APIRouter:
-    """The WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
-    router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
-
-    @router.get(
-        PATH, operation_id="forward", status_code=101, response_class=Response, response_description="A WebSocket"
-    )
-    async def forward_port(name: str) -> Response:
-        """Find a replica for `skep forward`, and record the session. docs/internals/api.md has the messages."""
-        return upgrade_required("forward")
-
-    router.add_websocket_route(PATH, partial(serve_session, partial(_run, sessions)))
-    return router
+    """The routes of `skep forward`."""
+    description = "Find a replica for `skep forward`, and record the session."
+    return session_router("forward", partial(_run, sessions), "Forward Port", description)
 
 
 async def _run(sessions: ForwardSessions, socket: WebSocket) -> JsonObject:
