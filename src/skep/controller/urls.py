@@ -107,8 +107,6 @@ class Urls:
         self._records = Documents(store, URLS_PATH, UrlRecord, is_disposable=True)
         self._tasks = KeyedTasks(supervisor, URLS, self._step)
         self._services: dict[str, _Service] = {}
-        self.on_results: Callable[[str, Sequence[Result]], None] = lambda service, results: None
-        """Is called with a service's name and the results of each of its probes."""
         self.on_probe: list[Callable[[UrlView, Watch], None]] = []
         catalog.listeners.append(self._follow)
 
@@ -245,7 +243,6 @@ class Urls:
         wall_s = self._clock.wall_s()
         requests = asyncio.gather(*(self._ask(service, target, view.cluster) for target in targets))
         results, unreachable = await asyncio.gather(requests, self._unreachable(spec, view.cluster))
-        self.on_results(spec.name, results)
         needed = await self._needed(spec)
         probe = Probe(
             results=tuple(results),

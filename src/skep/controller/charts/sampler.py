@@ -1,6 +1,6 @@
 """Takes the samples of each step, and answers the requests for charts."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from skep.controller.charts.counters import read_counters
 from skep.controller.charts.day import Day, SeriesKey, SubjectKind
@@ -8,7 +8,8 @@ from skep.controller.charts.samples import Reading, Sample, highest, response_s,
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.charts import STEP_S, ChartsView, Quantity
-from skep.planner.urls.targets import Result
+from skep.model.urls import UrlView
+from skep.planner.urls.watch import Watch
 from skep.ports import Clock
 
 SAMPLES = "the samples for charts"
@@ -33,10 +34,10 @@ class Sampler:
         """The charts of a service or a node. They outlast its removal, so an unknown name is no error."""
         return self._day.view(kind, name)
 
-    def note_results(self, service: str, results: Iterable[Result]) -> None:
+    def note_probe(self, view: UrlView, watch: Watch) -> None:
         """Keep the response times of a probe for the next sample."""
-        for result in results:
-            key = SeriesKey("service", service, Quantity.RESPONSE, result.target.name)
+        for result in watch.last.results if watch.last else ():
+            key = SeriesKey("service", view.service, Quantity.RESPONSE, result.target.name)
             self._responses.setdefault(key, []).append(response_s(result))
 
     async def run(self) -> None:

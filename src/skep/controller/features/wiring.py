@@ -180,7 +180,7 @@ def _connect_status(features: Features) -> None:
     # A background task that fails only because of a known outage is no problem of its own.
     core.supervisor.has_outage = features.alerts.has_outage
     if features.charts.is_on:
-        features.urls.urls.on_results = features.charts.sampler.note_results
+        features.urls.urls.on_probe.append(features.charts.sampler.note_probe)
     if features.source:
         status.commit_of = features.source.source.commit_of
         status.monitor.advise = features.source.advise
