@@ -1,5 +1,6 @@
 """Domains in `status`, `describe`, the tables of stacks and `top`."""
 
+import json
 from dataclasses import replace
 from typing import Any
 
@@ -63,6 +64,13 @@ def test_status_begins_with_the_domains_and_gives_their_advice_once(capsys, monk
     assert lines[lines.index("") - 1].startswith("  Last outage: shop.test, from ")
     assert sum(ADVICE in line for line in lines) == 1
     assert [line.split()[4] for line in lines if line.startswith("web ")] == ["Degraded"]
+
+
+def test_status_as_json_has_the_last_outage(capsys):
+    found = {"groups": [], "workloads": [as_json(web(misdirected("shop.test")))]}
+    status(Server({"/v1/status?fresh=true": found, "/v1/domains": [as_json(HISTORY)]}), "json")
+    outage = {**as_json(HISTORY.outages[-1]), "domains": ["shop.test"]}
+    assert json.loads(capsys.readouterr().out) == {**found, "lastOutage": outage}
 
 
 def test_status_without_domains_begins_with_the_server(capsys, monkeypatch):

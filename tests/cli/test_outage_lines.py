@@ -25,3 +25,8 @@ def test_a_short_outage_does_not_hide_the_longest_of_the_day() -> None:
         f"  Current outage: shop, from {moment(8980)} for 20 s: web is stopped",
         f"  Longest in 24 h: shop, from {moment(100)} for at least 10 min: HTTP 502",
     ]
+
+
+def test_an_ongoing_outage_is_not_hidden_by_a_later_one() -> None:
+    found = lines(shop=(Outage(100, 9000, "HTTP 502", is_ongoing=True),), blog=(Outage(500, 600, "HTTP 502"),))
+    assert found[0].startswith("  Current outage: shop,")

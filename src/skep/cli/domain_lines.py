@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Any
 
 from skep.cli.output import INDENT, display_width, moment, plain
@@ -239,20 +240,34 @@ def _host(proxy: View) -> str:
 
 def outage_lines(histories: Sequence[View]) -> list[str]:
     """The last outage of any domain in /v1/domains. The day's longest follows, so that a short one cannot hide it."""
-    outages = [{**outage, "name": history["name"]} for history in histories for outage in history["outages"]]
-    if not outages:
+    last = last_outage(histories)
+    if last is None:
         return []
-    last = max(outages, key=lambda outage: outage["startSeconds"])
-    lines = [_outage_line("Current outage" if last["isOngoing"] else "Last outage", last, outages)]
-    recent = [outage for outage in outages if outage["endSeconds"] > histories[0]["untilSeconds"] - DAY_S]
+    lines = [_outage_line("Current outage" if last["isOngoing"] else "Last outage", last)]
+    recent = [outage for outage in _outages(histories) if outage["endSeconds"] > histories[0]["untilSeconds"] - DAY_S]
     longest = max(recent, key=_length_s, default=last)
     if not _is_same_outage(longest, last):
-        lines.append(_outage_line("Longest in 24 h", longest, outages))
+        lines.append(_outage_line("Longest in 24 h", _with_domains(longest, histories)))
     return lines
 
 
-def _outage_line(label: str, outage: View, outages: Sequence[View]) -> str:
-    names = sorted({other["name"] for other in outages if _is_same_outage(other, outage)})
+def last_outage(histories: Sequence[View]) -> View | None:
+    """The newest outage in /v1/domains, with the names of its `domains`. An ongoing one comes before all others."""
+    last = max(_outages(histories), key=itemgetter("isOngoing", "startSeconds"), default=None)
+    return _with_domains(last, histories) if last else None
+
+
+def _outages(histories: Sequence[View]) -> list[View]:
+    return [outage for history in histories for outage in history["outages"]]
+
+
+def _with_domains(outage: View, histories: Sequence[View]) -> View:
+    names = {history["name"] for history in histories for own in history["outages"] if _is_same_outage(own, outage)}
+    return {**outage, "domains": sorted(names)}
+
+
+def _outage_line(label: str, outage: View) -> str:
+    names = outage["domains"]
     more = f" and {len(names) - OUTAGE_NAMES_MAX} more" if len(names) > OUTAGE_NAMES_MAX else ""
     bound = "at least " if outage["mayBeLonger"] else ""
     when = f"from {moment(outage['startSeconds'])} for {bound}{age_text(_length_s(outage))}"

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import skep
 from skep.cli import source_tables, tables
 from skep.cli.client import Client
-from skep.cli.domain_lines import domain_lines, domains, outage_lines
+from skep.cli.domain_lines import domain_lines, domains, last_outage, outage_lines
 from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
@@ -33,7 +33,18 @@ def status(client: Client, form: str) -> None:
         listed = domain_lines(tables.objects(found))
         return [*listed, *_outages(client), "", *rest] if listed else rest
 
-    emit(found, form, lines)
+    emit(_with_last_outage(client, found) if form in ("json", "yaml") else found, form, lines)
+
+
+def _with_last_outage(client: Client, found: View) -> View:
+    """The status with `lastOutage`, which is null if none was seen, and absent if the history cannot be read."""
+    try:
+        histories = client.get("/v1/domains") if domains(tables.objects(found)) else []
+    except CommandError as error:
+        for line in _omitted(error, "warning: cannot show the last outage"):
+            CommandError(line).show()
+        return found
+    return {**found, "lastOutage": last_outage(histories)}
 
 
 def _outages(client: Client) -> list[str]:
