@@ -296,7 +296,18 @@ def test_an_unreadable_cluster_has_unknown_counts_and_no_resolved_problems() -> 
     user.receive(change(clusters=(ClusterSummary("prod", "swarm", stale=True),)))
     assert "resolved" not in user.text
     assert re.search(r"web +\?/8", user.text)
-    assert "Replicas 25/25 last known" in user.text
+    assert "Replicas unknown" in user.text
+    assert "Nodes unknown" in user.text
+
+
+def test_unknown_nodes_and_replicas_are_counted_apart() -> None:
+    site = healthy()
+    first, *others = site.nodes
+    services = tuple(replace(one, ready=0, stale=True) if one.id == "web" else one for one in site.services)
+    user = User(replace(site, nodes=(replace(first, state=NodeState.UNKNOWN), *others), services=services))
+    assert f"Nodes {len(others)}/{len(site.nodes)}, 1 unknown" in user.text
+    assert "Replicas 17/25, 8 unknown" in user.text
+    assert "The state of 1 of 6 services is unknown" in user.text
 
 
 def test_resolved_problems_do_not_push_others_off_the_screen() -> None:

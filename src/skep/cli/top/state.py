@@ -154,8 +154,8 @@ class Overview:
         ]
 
     def is_stale(self, item: Item) -> bool:
-        """Whether the item's cluster cannot be read."""
-        return bool(self.clusters.get(item["cluster"], {}).get("stale"))
+        """Whether the item or its cluster cannot be read."""
+        return bool(item.get("stale") or self.clusters.get(item["cluster"], {}).get("stale"))
 
     def is_premature(self, problem: Item) -> bool:
         """Whether the problem has ended, but a domain that it may have affected is still down."""

@@ -84,9 +84,8 @@ def verdict(overview: Overview) -> str:
 
 
 def _verdict(overview: Overview, services: Sequence[Item]) -> str:
-    stale = {id for id, cluster in overview.clusters.items() if cluster["stale"]}
-    unknown = sum(service["cluster"] in stale for service in services)
-    short = sum(service["ready"] < service["desired"] and service["cluster"] not in stale for service in services)
+    unknown = sum(overview.is_stale(service) for service in services)
+    short = sum(service["ready"] < service["desired"] and not overview.is_stale(service) for service in services)
     if len(services) == 1:
         name = services[0]["id"]
         text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}ready"
@@ -113,27 +112,38 @@ def urgent_count(overview: Overview) -> int:
 def totals(overview: Overview) -> list[Line]:
     """The counts of replicas, nodes and managers, and the resources of the ready nodes."""
     parts: list[Line] = []
-    last_known = [(GREY, " last known")] if any(cluster["stale"] for cluster in overview.clusters.values()) else []
     if services := overview.services.values():
-        ready_replicas = sum(service["ready"] for service in services)
-        desired_replicas = sum(service["desired"] for service in services)
-        parts.append([(GREY, "Replicas "), ("", f"{ready_replicas}/{desired_replicas}"), *last_known])
-    ready = [node for node in overview.nodes.values() if node["state"] == "ready"]
+        up = sum(service["ready"] for service in services if not overview.is_stale(service))
+        unknown = sum(service["desired"] for service in services if overview.is_stale(service))
+        parts.append(_total("Replicas", up, sum(service["desired"] for service in services), unknown))
+    known = [node for node in overview.nodes.values() if node["state"] != "unknown" and not overview.is_stale(node)]
+    ready = [node for node in known if node["state"] == "ready"]
     if overview.nodes:
-        parts.append([(GREY, "Nodes "), ("", f"{len(ready)}/{len(overview.nodes)}"), *last_known])
-    swarms = [cluster for cluster in overview.clusters.values() if cluster["managers"] and not cluster["stale"]]
-    if swarms:
-        weakest = min(swarms, key=lambda cluster: cluster["managersMayFail"])
-        reachable = sum(swarm["managersReachable"] for swarm in swarms)
-        managers = sum(swarm["managers"] for swarm in swarms)
-        count = f"{reachable}/{managers}"
-        where = f" in {weakest['id']}" if len(swarms) > 1 else ""
-        parts.append(
-            [(GREY, "Managers "), ("", count), (GREY, f", {weakest['managersMayFail'] or 'none'} may fail{where}")]
-        )
+        parts.append(_total("Nodes", len(ready), len(overview.nodes), len(overview.nodes) - len(known)))
+    if swarms := [cluster for cluster in overview.clusters.values() if cluster["managers"]]:
+        parts.append(_manager_total(swarms))
     if sized := [node for node in ready if node["cpus"]]:
         parts += [[(GREY, f"{resource.label} "), *resource.summary(*sized)] for resource in RESOURCES]
     return parts
+
+
+def _total(label: str, ready: int, wanted: int, unknown: int) -> Line:
+    """A count such as `Nodes 2/3, 1 unknown`, or `Nodes unknown`."""
+    if unknown and unknown == wanted:
+        return [(GREY, f"{label} "), ("", "unknown")]
+    return [(GREY, f"{label} "), ("", f"{ready}/{wanted}"), *([(GREY, f", {unknown} unknown")] if unknown else [])]
+
+
+def _manager_total(swarms: Sequence[Item]) -> Line:
+    """The count of managers. If all are known, it adds how many may fail in the weakest Swarm."""
+    reachable = sum(swarm["managersReachable"] for swarm in swarms if not swarm["stale"])
+    unknown = sum(swarm["managers"] for swarm in swarms if swarm["stale"])
+    line = _total("Managers", reachable, sum(swarm["managers"] for swarm in swarms), unknown)
+    if unknown:
+        return line
+    weakest = min(swarms, key=lambda swarm: swarm["managersMayFail"])
+    where = f" in {weakest['id']}" if len(swarms) > 1 else ""
+    return [*line, (GREY, f", {weakest['managersMayFail'] or 'none'} may fail{where}")]
 
 
 class ProblemList:
