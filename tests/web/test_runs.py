@@ -52,6 +52,12 @@ def test_a_command_shows_its_output_and_exit_code_to_admins_only(page: Page, sit
     expect(region(page, "Status")).to_contain_text("Cancelled")
 
 
+def test_a_usual_schedule_is_shown_in_words(page: Page, site: Site) -> None:
+    site.apply(REPORT | {"Schedule": "30 2 * * 0"})
+    site.open(page)
+    expect(page.locator(".matrix .schedule-line")).to_contain_text("every Sunday at 02:30 UTC")
+
+
 def test_a_job_shows_its_schedule_and_its_failed_run(page: Page, site: Site) -> None:
     site.apply(REPORT)
     site.open(page)

@@ -24,6 +24,7 @@ class ScheduleView:
 
     `nextSeconds` is the wall time of the next run. It is 0 while `suspended` is paused or stopped.
     `active` counts the runs that have not ended. `last` is the newest other one, which may be missed or skipped.
+    `inWords` is like `every day at 02:30 UTC`, or empty if the schedule has no short description.
     """
 
     workload: str
@@ -35,3 +36,4 @@ class ScheduleView:
     suspended: str = ""
     active: int = 0
     last: Run | None = None
+    in_words: str = ""

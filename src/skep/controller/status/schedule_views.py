@@ -11,7 +11,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.model.schedules import ScheduleView
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
-from skep.model.timetable import first_due_times_s, timetable, zone_name
+from skep.model.timetable import first_due_times_s, in_words, timetable, zone_name
 from skep.model.views import ChangeView, PlanView, ServicePlanView
 from skep.planner.explain.object_problems import listing
 from skep.planner.schedules import next_run_s
@@ -82,6 +82,7 @@ class ScheduleViews:
             suspended,
             len(history.active),
             max((run for run in history.of_job if not run.state.is_active), key=lambda run: run.result_s, default=None),
+            in_words(spec.schedule, spec.timezone),
         )
 
 

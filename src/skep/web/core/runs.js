@@ -40,9 +40,10 @@ export function runBadge(run) {
   return h("span", { class: `badge ${ICONS[run.state]}` }, runIcon(run), h("span", null, text));
 }
 
-/** `30 2 * * * Europe/Berlin`. @param {ScheduleView} schedule */
-export function timetable({ schedule, timezone }) {
-  return [h("code", null, schedule), !schedule.startsWith("@every") && !schedule.includes("TZ=") && ` ${timezone}`];
+/** `every day at 02:30 UTC`, or else the cron text. @param {ScheduleView} schedule */
+export function timetable({ schedule, timezone, inWords }) {
+  if (inWords) return h("span", { title: schedule }, inWords);
+  return [h("code", null, schedule), !schedule.includes("TZ=") && ` ${timezone}`];
 }
 
 /** `at 02:30`, or why there is no next run. @param {ScheduleView} schedule */

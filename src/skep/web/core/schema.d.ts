@@ -1032,6 +1032,7 @@ export interface ScheduleView {
   suspended: string;
   active: number;
   last: Run | null;
+  inWords: string;
 }
 
 export interface SenderBody {
