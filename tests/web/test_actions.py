@@ -82,7 +82,7 @@ def test_a_stack_is_stopped_and_its_service_started_and_restarted(page: Page, si
 
     page.evaluate("location.hash = '#/'")
     expect(button(page.locator("section.on-purpose"), "Start…")).to_be_visible()
-    expect(page.locator("h1")).to_have_text("web is at its count; 2 are stopped")
+    expect(page.locator("h1")).to_have_text("web is ready; 2 are stopped")
     assert_usable_in_all_looks(page)
     page.evaluate("location.hash = '#/service/shop_api'")
     expect(page.locator("h1")).to_have_text("shop_api stopped")

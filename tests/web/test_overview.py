@@ -54,7 +54,7 @@ def changed(items: tuple, id: str, **fields: object) -> list:
 
 def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) -> None:
     page, _ = open_overview(SMALL)
-    expect(page.locator("h1")).to_have_text("3 of 10 services are not at their count")
+    expect(page.locator("h1")).to_have_text("3 of 10 services are not ready")
     expect(page).to_have_title("(1) prod · skep")
     expect(page.locator(".totals dd")).to_have_text(["34/37", "7/8", "3/3, tolerates 1 failure"])
     expect(page.locator(".problems h2")).to_have_text(["Needs you", "Under way", "On purpose"])
@@ -282,7 +282,7 @@ def test_two_tabs_follow_the_controller_through_a_restart(
     second = page.context.new_page()
     for tab in (page, second):
         site.open(tab)
-        expect(tab.locator("h1")).to_have_text("All 3 services are at their count")
+        expect(tab.locator("h1")).to_have_text("All 3 services are ready")
     with site.server_stopped():
         for tab in (page, second):
             expect(tab.locator("#connection")).to_contain_text("Server unreachable")

@@ -29,7 +29,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     site.settle()
     site.open(page, "#/stack/shop")
     backups = region(page, "Backups of stack shop")
-    expect(backups).to_contain_text("Last setnoneProvennever")
+    expect(backups).to_contain_text("Last backupnoneProvennever")
     expect(backups).to_contain_text("drills run every Sunday at 05:00 UTC")
     expect(backups).to_contain_text(start("backup"))
     start("drill")
@@ -40,7 +40,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     expect(region(page, "Status")).to_contain_text("Backed up with stack shop")
     expect(backups).to_contain_text("files restored in")
     site.world.restic.pass_s = site.world.restic.last_pass_s = FOR_EVER_S
-    expect(backups).to_contain_text(f"Drilling set {start('drill', wait_s=0)}")
+    expect(backups).to_contain_text(f"Drilling backup {start('drill', wait_s=0)}")
     assert site.call(site.core.sets.get, "shop").is_active
     assert_usable_in_all_looks(page)
 

@@ -84,7 +84,7 @@ function summary({ outages, changes, isTruncated }, states, period) {
     .map((outage) => ({ start: outage.startSeconds, end: outage.endSeconds }))
     .filter(({ end }) => end >= period.start);
   const unknown = total(states.filter(({ kind }) => kind === "unwatched"));
-  const withoutOutage = states.some(({ kind }) => kind === "up") ? "No outage seen" : "No answer seen";
+  const withoutOutage = states.some(({ kind }) => kind === "up") ? "No outage seen" : "Not seen up";
   const first = changes[0]?.atSeconds ?? 0;
   return [
     down.length ? `${counted(down.length, "outage")}, down for ${elapsed(total(down))}` : withoutOutage,

@@ -16,7 +16,7 @@ const STATES = {
   "by-hand": ["changed by hand", "on-purpose"],
   removing: ["being removed", "under-way"],
   orphaned: ["not in the branch", "on-purpose"],
-  held: ["removal held", "needs-you"],
+  held: ["removal blocked", "needs-you"],
 };
 
 /** Most urgent first. */

@@ -75,7 +75,7 @@ export function activity(transfer) {
   const { kind, repository, error } = transfer;
   if (error) return `Cleaning up after the ${kind}`;
   if (kind === "backup") return `Backing up to ${repository}`;
-  if (!("volume" in transfer)) return `${kind === "drill" ? "Drilling" : "Restoring"} set ${shortId(transfer.setId)}`;
+  if (!("volume" in transfer)) return `${kind === "drill" ? "Drilling" : "Restoring"} backup ${shortId(transfer.setId)}`;
   const { target, asName } = transfer;
   return kind === "move" ? `Moving to ${target}` : `Restoring${asName && ` as ${asName}`}${target && ` on ${target}`}`;
 }

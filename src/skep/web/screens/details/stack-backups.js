@@ -20,7 +20,7 @@ export function stackBackups(volume, policy) {
     null,
     properties({
       Running: transfer && [h("b", null, activity(transfer)), transferProgress(transfer)],
-      "Last set": setId ? [h("code", null, shortId(setId)), " · ", since(setSeconds, " ago")] : "none",
+      "Last backup": setId ? [h("code", null, shortId(setId)), " · ", since(setSeconds, " ago")] : "none",
       "Last drill": drillError && h("span", { class: "badge needs-you" }, "failed"),
       [proof === "files restored" ? "Drill passed" : "Proven"]: proofText(volume.stackBackups),
       Policy: policy,

@@ -187,5 +187,5 @@ function stackRemark(services) {
   const others = services.filter((service) => !service.stopped || service.ready > 0);
   const ready = others.filter((service) => service.ready >= service.desired).length;
   if (!others.length) return "stopped";
-  return [`${ready} of ${others.length}`, h("span", { class: "wide-label" }, " at their count")];
+  return [`${ready} of ${others.length}`, h("span", { class: "wide-label" }, " ready")];
 }

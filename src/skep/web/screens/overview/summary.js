@@ -38,14 +38,14 @@ function verdict(services) {
   if (services.length === 1) {
     const { id } = services[0];
     if (unknown) return `The state of ${id} is unknown`;
-    return short ? `${id} is not at its count` : `${id} is at its count${but}`;
+    return short ? `${id} is not ready` : `${id} is ready${but}`;
   }
   if (short) {
-    const predicate = short === 1 ? "is not at its count" : "are not at their count";
+    const predicate = short === 1 ? "is not ready" : "are not ready";
     return `${short} of ${services.length} services ${predicate}${unknown ? `, ${unknown} unknown` : ""}`;
   }
   if (unknown) return `The state of ${unknown} of ${services.length} services is unknown`;
-  if (services.length) return `All ${services.length} services are at their count${but}`;
+  if (services.length) return `All ${services.length} services are ready${but}`;
   return (store.unmanaged.size ? "skep manages no services yet" : "No services yet") + but;
 }
 
