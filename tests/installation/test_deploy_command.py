@@ -28,7 +28,7 @@ def refusal(folder: Folder, *names: str) -> str:
 
 
 def test_a_new_site_needs_an_install(folder: Folder) -> None:
-    assert "run `skep install`" in refusal(folder)
+    assert f"run `skep -C {folder.path} install`" in refusal(folder)
 
 
 def test_unknown_names_and_errors_come_at_once(installed: Folder) -> None:
@@ -45,5 +45,5 @@ def test_only_the_errors_of_the_chosen_stacks_count(installed: Folder) -> None:
 def test_a_site_with_a_source_is_told_to_build_and_push(installed: Folder) -> None:
     installed.settings_path.write_text('[source]\nurl = "https://git.example.org/prod.git"\n')
     told = refusal(installed, "shop")
-    assert "`skep build`" in told
+    assert f"`skep -C {installed.path} build`" in told
     assert "`git push`" in told

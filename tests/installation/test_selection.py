@@ -1,12 +1,15 @@
 """-C and SKEP_FOLDER select an installation from any directory."""
 
+import json
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from skep.cli.errors import CommandError
 from skep.cli.find_server import find_client
-from skep.installation.selection import FOLDER_FLAG
+from skep.cli.output import emit, say, tell
+from skep.installation.selection import FOLDER_FLAG, select_argument, site_command
 from tests.cli.shell import run_skep
 from tests.installation.folders import make_folder, use_home
 
@@ -66,3 +69,40 @@ def test_the_flag_overrides_variables_that_name_a_server(monkeypatch: pytest.Mon
 def test_other_paths_stay_relative_to_the_working_directory() -> None:
     Path("stack.yml").write_text("services: {web: {image: web, env_file: a/prod/secrets/of-a.age}}")
     assert "A=1" in run_skep("-C", "a/prod", "stack", "render", "-c", "stack.yml", "shop").out
+
+
+@pytest.mark.parametrize(
+    ("message", "shown"),
+    [
+        ("`skep stack rm a` or `skep ps`", "`skep -C 'my site' stack rm a` or `skep -C 'my site' ps`"),
+        ("To delete it, run: skep volume rm a", "To delete it, run: skep -C 'my site' volume rm a"),
+        ("`skep stack deploy -c stacks/a a`", "`skep -C 'my site' stack deploy -c 'my site'/stacks/a a`"),
+        ("skep waits: `skep init`, `skep -C b ps`", "skep waits: `skep init`, `skep -C b ps`"),
+    ],
+)
+def test_suggested_commands_get_the_flag_but_data_does_not(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], message: str, shown: str
+) -> None:
+    monkeypatch.setattr(FOLDER_FLAG, "path", "my site")
+    say(message)
+    emit(message, "json", list)
+    tell(message)
+    CommandError(message).show()
+    printed = capsys.readouterr()
+    assert printed.out.splitlines() == [shown, json.dumps(message)]
+    assert printed.err.splitlines() == [shown, f"skep: {shown}"]
+
+
+def test_advice_does_not_lead_to_the_site_of_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SKEP_FOLDER", "b/prod")
+    assert "`skep -C a/prod install`" in run_skep("deploy", "-C", "a/prod").err
+
+
+@pytest.mark.parametrize(("variable", "command"), [("b/prod", "skep -C a/prod ps"), ("a/prod", "skep ps")])
+def test_a_folder_argument_is_repeated_if_another_site_is_selected(
+    monkeypatch: pytest.MonkeyPatch, variable: str, command: str
+) -> None:
+    monkeypatch.setenv("SKEP_FOLDER", variable)
+    monkeypatch.setattr(FOLDER_FLAG, "path", None)
+    select_argument("a/prod")
+    assert site_command("skep ps") == command

@@ -14,6 +14,7 @@ from io import TextIOBase
 from typing import TextIO, cast
 
 from skep.cli.output import cut
+from skep.installation.selection import with_site_commands
 
 STATUS = ""
 """The subject of a row about the command as a whole. It lasts only until the next news."""
@@ -43,6 +44,7 @@ class Board:
 
     def show(self, rows: Mapping[str, str]) -> None:
         """Replace all rows."""
+        rows = {subject: with_site_commands(text) for subject, text in rows.items()}
         changed = [subject for subject, text in rows.items() if self._rows.get(subject) != text]
         self._by_age = [subject for subject in self._by_age if subject in rows and subject not in changed] + changed
         self._rows = dict(rows)
@@ -50,7 +52,7 @@ class Board:
 
     def print_above(self, line: str) -> None:
         """Print a line that stays, while the rows go on updating."""
-        self._draw([line])
+        self._draw([with_site_commands(line)])
 
     def settle(self) -> None:
         """Leave all rows on the screen at their full length, and empty the board."""

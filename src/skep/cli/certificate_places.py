@@ -1,12 +1,11 @@
 """Chooses the directory of the `certs` commands: --dir, the installation's, or the one in the state directory."""
 
 import os
-import sys
 from contextlib import suppress
 
 from skep.certificates.folder import CertificateFolder
 from skep.cli.client import Client
-from skep.cli.output import flush
+from skep.cli.output import flush, tell
 from skep.installation.certificates import CERTS, InstalledCertificates, brings_tls_files, has_ca
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
@@ -62,4 +61,4 @@ def _installation_here() -> Folder | None:
 def note(*lines: str) -> None:
     """Print advice after the output so far, and apart from it."""
     flush()
-    sys.stderr.write("".join(f"{line}\n" for line in lines))
+    tell(*lines)

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from skep.installation.selection import with_site_commands
 from skep.model.errors import SkepError, leaf_errors
 
 
@@ -12,7 +13,7 @@ class CommandError(SkepError):
 
     def show(self) -> None:
         """Print the message without control characters."""
-        text = "".join(char if char.isprintable() or char == "\n" else " " for char in str(self))
+        text = "".join(char if char.isprintable() or char == "\n" else " " for char in with_site_commands(str(self)))
         sys.stderr.write(f"skep: {text}\n")
 
 

@@ -1,12 +1,11 @@
 """Finds the object that a name or a key stands for."""
 
-import sys
 from collections.abc import Iterable
 
 from skep.cli import tables
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
-from skep.cli.output import plain
+from skep.cli.output import plain, tell
 from skep.cli.tables import View
 from skep.model.errors import did_you_mean
 
@@ -50,7 +49,7 @@ def warn_if_misspelt(client: Client, key: str) -> bool:
     """Warn and return True if an unknown key resembles a known one. It is no error: it may name a deleted object."""
     views = _views(client)
     if all(view["key"] != key for view in views) and (hint := similar_name(views, key)):
-        print(f"skep: there is no {plain(key)}{hint}", file=sys.stderr)
+        tell(f"skep: there is no {plain(key)}{hint}")
         return True
     return False
 

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
 from skep.cli.errors import CommandError
+from skep.installation.selection import with_site_commands
 from skep.model.phrases import NEXT_TRY
 from skep.model.remarks import Remark, Severity
 from skep.model.user_text import plain as plain  # noqa: PLC0414 - commands take it from here
@@ -77,14 +78,14 @@ class Table:
 
     def lines(self, width: int | None = None, colour: bool = False) -> list[str]:
         """The header and the aligned rows. With `width`, prose columns are truncated to fit."""
-        texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]
+        texts = [self.columns, *(tuple(_cell_text(cell) or "-" for cell in row) for row in self.rows)]
         widths = self._widths(texts, width)
         state = self.columns.index("STATE") if colour and "STATE" in self.columns else -1
         return [_line(row, widths, state if number else -1) for number, row in enumerate(texts)]
 
     def folded(self, width: int, colour: bool = False) -> list[str]:
         """Like `lines`, but prose that does not fit moves below its row instead of being truncated."""
-        texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]
+        texts = [self.columns, *(tuple(_cell_text(cell) or "-" for cell in row) for row in self.rows)]
         prose = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
         if not prose or sum(self._widths(texts, None)) + 2 * (len(self.columns) - 1) <= width:
             return self.lines(colour=colour)
@@ -98,7 +99,9 @@ class Table:
 
     def _below(self, row: Sequence[str], prose: Sequence[int], width: int) -> list[str]:
         labels = {index: f"{self.columns[index].lower()}: " if len(prose) > 1 else "" for index in prose}
-        return [line for index in prose if (text := plain(row[index])) for line in wrapped(labels[index] + text, width)]
+        return [
+            line for index in prose if (text := _cell_text(row[index])) for line in wrapped(labels[index] + text, width)
+        ]
 
     def _widths(self, texts: Sequence[Sequence[str]], width: int | None) -> list[int]:
         """The width of each column. The widest prose column shrinks until the table fits `width`."""
@@ -112,6 +115,10 @@ class Table:
             others = max((widths[index] for index in prose if index != widest), default=0)
             widths[widest] = max(widths[widest] - excess, min(others, widths[widest] - 1), PROSE_WIDTH_MIN)
         return widths
+
+
+def _cell_text(cell: str) -> str:
+    return with_site_commands(plain(cell))
 
 
 def _cells(row: Sequence[str], kept: Sequence[int]) -> tuple[str, ...]:
@@ -162,6 +169,17 @@ def cut(text: str, width: int) -> str:
 
 
 def say(*lines: str) -> None:
+    """Print messages. The commands that they suggest get this command's -C."""
+    print_data(*map(with_site_commands, lines))
+
+
+def tell(*lines: str) -> None:
+    """Like `say`, on stderr."""
+    for line in lines:
+        print(with_site_commands(line), file=sys.stderr, flush=True)
+
+
+def print_data(*lines: str) -> None:
     """Print line by line: in unbuffered mode, Python misses a partial write of a long text to a closed pipe."""
     printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
 
@@ -195,9 +213,9 @@ def is_utf8() -> bool:
 def emit(data: Any, form: str, text: Callable[[], Sequence[str]]) -> None:
     """Print `data` as JSON or YAML, or the lines of `text` for a table."""
     if form == "json":
-        say(*json_lines(data, ascii_only=not is_utf8()))
+        print_data(*json_lines(data, ascii_only=not is_utf8()))
     elif form == "yaml":
-        say(*yaml_lines(data))
+        print_data(*yaml_lines(data))
     else:
         say(*text())
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import plain
+from skep.cli.output import plain, tell
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
 from skep.installation.marker import find_marker
@@ -205,7 +205,7 @@ def located(refusal: ServerRefusalError, stacks: Mapping[str, Stack]) -> str:
 
 
 def _warn(message: str, severity: Severity = Severity.WARNING) -> None:
-    sys.stderr.write(f"skep: {severity}: {plain(message)}\n")
+    tell(f"skep: {severity}: {plain(message)}")
 
 
 def _working_directory() -> str:

@@ -23,7 +23,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError, StaleAnswerError
 from skep.cli.failed_release import HISTORY_TIMEOUT_S, aftermath, ways_back
 from skep.cli.last_output import last_outputs
-from skep.cli.output import Table, localised, moment, plain
+from skep.cli.output import Table, localised, moment, plain, tell
 from skep.cli.polling import POLL_S, poll, reject_stale
 from skep.cli.tables import (
     View,
@@ -86,7 +86,7 @@ class PlainProgress:
     def _tell(self, subject: str, text: str) -> None:
         if self._shown.get(subject) != text:
             self._shown[subject] = text
-            print(f"{time.monotonic() - self._began_s:5.1f}s {text}", file=sys.stderr, flush=True)
+            tell(f"{time.monotonic() - self._began_s:5.1f}s {text}")
 
 
 class LiveProgress:
@@ -346,7 +346,7 @@ def wait_for(
             }
             raise _with_output(client, wanted, views, messages)
     for warning in (*urls.unprobed, *(urls.unseen if names_domains else ())):
-        print(f"skep: warning: {warning}", file=sys.stderr)
+        tell(f"skep: warning: {warning}")
     _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
 
@@ -392,7 +392,7 @@ def _warn_if_stopped(views: Iterable[View]) -> None:
         if view.get("stopped") or services:
             command = f"skep {view['kind']} start {view['name']} {services}".rstrip()
             what = "has stopped services, which do" if services else "is stopped, and does"
-            print(f"skep: warning: {view['key']} {what} not run until `{plain(command)}`", file=sys.stderr)
+            tell(f"skep: warning: {view['key']} {what} not run until `{plain(command)}`")
 
 
 def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, View]) -> None:
@@ -403,12 +403,12 @@ def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, View]) -> None
     for goal in wanted:
         view = views[goal.key]
         if (state := shown_state(view)).word == "Degraded":
-            print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
+            tell(f"skep: warning: {view['key']} is Degraded: {state.detail}")
         for condition in view["conditions"]:
             if condition["reason"] == "BackupsUnread":
-                print(f"skep: warning: {view['key']}: {plain(condition['message'])}", file=sys.stderr)
+                tell(f"skep: warning: {view['key']}: {plain(condition['message'])}")
         for notice in _data_notices(goal, view):
-            print(f"skep: warning: {notice}", file=sys.stderr)
+            tell(f"skep: warning: {notice}")
 
 
 def _data_notices(goal: Goal, view: View) -> list[str]:

@@ -7,8 +7,9 @@ from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.only_cluster import named_or_only
-from skep.cli.output import Table, emit, plain, say, show
+from skep.cli.output import Table, emit, plain, print_data, show
 from skep.cli.tables import View, engines
+from skep.installation.selection import site_command
 from skep.model.errors import did_you_mean
 
 
@@ -79,7 +80,7 @@ def cluster_export(client: Client, name: str | None) -> None:
       skep cluster export prod > machines.yaml
       skep apply -f machines.yaml --adopt
     """
-    say(*client.get(f"/v1/clusters/{quoted(named_or_only(client, name))}/export")["text"].splitlines())
+    print_data(*client.get(f"/v1/clusters/{quoted(named_or_only(client, name))}/export")["text"].splitlines())
 
 
 def _nodes(client: Client, cluster: str = "") -> View:
@@ -144,7 +145,7 @@ def _recovery(view: View) -> list[str]:
     manager = plain(view["manager"])
     group = plain(view["group"])
     if view["recovered"]:
-        then = f"{group} {REFILLS}: skep wait {group}" if group else JOIN_BY_HAND
+        then = f"{group} {REFILLS}: " + site_command(f"skep wait {group}") if group else JOIN_BY_HAND
         return [f"The Swarm {cluster} was recovered from {manager}. {then}"]
     return [
         f"The Swarm {cluster} has lost the majority of its {view['managers']} managers. Recovery from {manager}:",

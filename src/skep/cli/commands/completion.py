@@ -4,7 +4,7 @@ import click
 from click.shell_completion import get_completion_class
 
 from skep.cli.completion import COMPLETION_VARIABLE
-from skep.cli.output import say
+from skep.cli.output import print_data
 
 
 def completion(shell: str) -> None:
@@ -20,4 +20,4 @@ def completion(shell: str) -> None:
     """
     script = get_completion_class(shell)
     assert script is not None, "the table names shells that Click knows"
-    say(script(click.Command("skep"), {}, "skep", COMPLETION_VARIABLE).source())
+    print_data(script(click.Command("skep"), {}, "skep", COMPLETION_VARIABLE).source())

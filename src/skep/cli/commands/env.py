@@ -1,17 +1,15 @@
 """The `env` commands, which list and change the variables of an installation's stacks. They call no server."""
 
 import shlex
-import sys
 from collections.abc import Sequence
 
 from skep.cli.commands.secrets import announce_format, history_advice, untracked_warning
 from skep.cli.errors import CommandError
-from skep.cli.output import emit, plain, say
+from skep.cli.output import emit, plain, say, tell
 from skep.cli.secret_input import read_value
 from skep.installation.env_encryption import env_path
 from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import Secrets
-from skep.installation.selection import FOLDER_FLAG
 from skep.installation.server_settings import has_source
 from skep.installation.stack_env import Values, change_variables, variable_names
 from skep.model.folder import ENV_SECRET
@@ -31,7 +29,7 @@ def ls(stack: str, form: str) -> None:
     names = variable_names(Folder.open(), stack)
     emit([{"name": name} for name in names], form, lambda: names)
     if not names and form == "table":
-        sys.stderr.write(f"Stack {stack} has no variables. To add one, run `skep env set {stack} NAME=VALUE`.\n")
+        tell(f"Stack {stack} has no variables. To add one, run `skep env set {stack} NAME=VALUE`.")
 
 
 def set_variables(stack: str, words: tuple[str, ...]) -> None:
@@ -105,9 +103,8 @@ def _change(secrets: Secrets, stack: str, values: Values, verb: str) -> None:
 def _next_step(folder: Folder, stacks: list[str]) -> str:
     if has_source(folder):
         return "To deploy it, commit and push."
-    flag = ["-C", FOLDER_FLAG.path] if FOLDER_FLAG.path else []
-    return f"To deploy it, run: {shlex.join(['skep', *flag, 'deploy', *stacks])}"
+    return f"To deploy it, run: {shlex.join(['skep', 'deploy', *stacks])}"
 
 
 def _warn(text: str) -> None:
-    sys.stderr.write(f"skep: warning: {text}\n")
+    tell(f"skep: warning: {text}")

@@ -9,7 +9,7 @@ from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.event_polls import poll_events
 from skep.cli.keys import event_key, warn_if_misspelt
-from skep.cli.output import emit, flush, is_utf8, moment, plain, printable_json, say, show
+from skep.cli.output import emit, flush, is_utf8, moment, plain, print_data, printable_json, say, show, tell
 from skep.cli.values import EventStart
 
 
@@ -38,7 +38,7 @@ def print_decisions(client: Client, key: str, follow: bool, since: EventStart, f
     needs_hint = named.startswith(("workload/", "stack/")) if named else sys.stdout.isatty() and sys.stderr.isatty()
     if form == "table" and needs_hint and not is_misspelt:
         command = "skep " + plain(named or "workload/NAME").replace("/", " logs ", 1)
-        sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
+        tell(f"These are skep's decisions. For the output of containers, run `{command}`.")
     if follow:
         _follow(client, named, since, form)
         return
@@ -62,7 +62,7 @@ def _follow(client: Client, key: str, since: EventStart, form: str) -> None:
         batch = [found for found in polled if found["atSeconds"] >= earliest_s]
         for found, line in zip(batch, columns.lines(batch), strict=True):
             if form == "json":
-                say(printable_json(json.dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
+                print_data(printable_json(json.dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
             elif form == "yaml":
                 say("---")
                 emit(found, form, list)

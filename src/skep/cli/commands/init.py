@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from skep.cli.errors import CommandError
-from skep.cli.output import Table, flush, say, show_whole
+from skep.cli.output import Table, flush, print_data, say, show_whole
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
 from skep.cli.terminal_echo import TerminalEcho
 from skep.installation.folder import Folder, display_path
@@ -104,7 +104,7 @@ def init(path: str | None, logins: tuple[str, ...], name: str | None, managers: 
 def _print_proxy(email: str) -> None:
     if why := email_fault(email):
         raise InvalidError([Fault(why, "--https")])
-    say(*proxy_stack(email).splitlines())
+    print_data(*proxy_stack(email).splitlines())
     _warn(email_warning(email))
 
 

@@ -1,7 +1,6 @@
 """The commands `node ls`, `drain` and `activate`."""
 
 import math
-import sys
 import time
 from http import HTTPStatus
 from itertools import chain
@@ -10,7 +9,7 @@ from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, plain, say, show_whole
+from skep.cli.output import Table, emit, flush, plain, say, show_whole, tell
 from skep.cli.polling import poll
 from skep.cli.tables import View
 from skep.cli.wait import PlainProgress, check_detach
@@ -99,7 +98,7 @@ def drain(
             problem = f"{plain(change['node']['detail'])}: see `skep status`"
             if not force:
                 raise CommandError(problem)
-            print(f"skep: {problem}", file=sys.stderr)
+            tell(f"skep: {problem}")
 
 
 def activate(client: Client, name: str, cluster: str, why: str, form: str) -> None:

@@ -1,12 +1,11 @@
 """`skep secret rotate-key`: its plan, its question, and the steps that are left to the user."""
 
 import os
-import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from skep.cli.errors import CommandError
-from skep.cli.output import INDENT, flush, plain, say
+from skep.cli.output import INDENT, flush, plain, say, tell
 from skep.cli.question import ask, can_ask
 from skep.installation.certificates import has_ca
 from skep.installation.folder import Folder, display_path
@@ -47,7 +46,7 @@ def rotate_key(dry_run: bool, confirmed: bool) -> None:
     try:
         rotate(secrets, plan, os.environ, lambda: _announce_key(plan.key_file))
     except BaseException:
-        print(_UNFINISHED, file=sys.stderr)
+        tell(_UNFINISHED)
         raise
     say(f"Encrypted the files, and read them back. The public key is now {folder.marker.recipient}.")
     say("", "Next:", *_numbered(_next_steps(folder, plan.key_file)))

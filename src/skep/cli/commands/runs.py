@@ -1,6 +1,5 @@
 """The commands that start runs and look at them: `skep run` and `skep job`."""
 
-import sys
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -9,7 +8,7 @@ from skep.cli.api_requests import path_of, quoted
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, show_whole
+from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, show_whole, tell
 from skep.cli.polling import poll
 from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
@@ -207,7 +206,7 @@ def _outcome(run: View) -> str:
 
 
 def _notify(message: str) -> None:
-    sys.stderr.write(f"skep: {plain(message)}\n")
+    tell(f"skep: {plain(message)}")
 
 
 # --- Schedules and kept runs

@@ -14,6 +14,7 @@ from skep.cli.output import emit, flush, moment, plain, remark_lines, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
+from skep.installation.selection import site_command
 from skep.model.backup_sets import restore_command
 from skep.model.databases import Contents, contents_text
 from skep.model.sizes import size_text
@@ -242,4 +243,4 @@ class _Requests(TransferRequests):
             services = _dumped_services(ended) if ended.get("dumpsOnly") else []
             yield f"To restore it, run: {self.command('restore', ended, *services, *source)}"
         if ended["undo"]:
-            yield from ("To get the replaced data back, run:", *ended["undo"])
+            yield from ("To get the replaced data back, run:", *map(site_command, ended["undo"]))

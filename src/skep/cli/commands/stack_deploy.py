@@ -3,12 +3,11 @@
 import asyncio
 import json
 import os
-import sys
 from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.output import emit, plain
+from skep.cli.output import emit, plain, tell
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.cli.values import split_commas
@@ -67,7 +66,7 @@ def _logins(stack: dict[str, Any]) -> dict[str, str]:
     by_registry = {registry_of(image): image for image in images}
     found = {registry: asyncio.run(credentials(folder, image)) for registry, image in by_registry.items()}
     for complaint in sorted({login.complaint for login in found.values() if login.complaint}):
-        print(f"skep: warning: {plain(complaint)}", file=sys.stderr)
+        tell(f"skep: warning: {plain(complaint)}")
     return {image: header for image in images if (header := found[registry_of(image)].header)}
 
 

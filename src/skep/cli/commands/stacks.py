@@ -1,6 +1,5 @@
 """The commands that show and manage a deployed stack. Those that all kinds share are in `objects.py`."""
 
-import sys
 from typing import Any
 
 from skep.cli import stack_tables, tables
@@ -12,7 +11,7 @@ from skep.cli.describe import fetch_advice, head, volumes_of
 from skep.cli.domain_lines import outage_text
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.last_output import last_outputs
-from skep.cli.output import emit, flush, plain, say, show, show_whole
+from skep.cli.output import emit, flush, plain, say, show, show_whole, tell
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.tables import View
 from skep.cli.wait import check_detach
@@ -23,9 +22,7 @@ def name_unmanaged(client: Client) -> None:
     flush()
     if found := client.get("/v1/unmanaged-stacks"):
         names = ", ".join(f"{stack['name']} (cluster {stack['cluster']})" for stack in found)
-        sys.stderr.write(
-            f"Not managed by skep: {plain(names)}. To take one over, run `skep stack deploy -c FILE NAME --adopt`.\n"
-        )
+        tell(f"Not managed by skep: {plain(names)}. To take one over, run `skep stack deploy -c FILE NAME --adopt`.")
 
 
 def services(client: Client, name: str, selected: tuple[str, ...], quiet: bool, form: str) -> None:
@@ -80,7 +77,7 @@ def _print_replicas(
         found += [{"service": service["name"], **replica} for service in listed for replica in service["replicas"]]
         has_unknown |= _warn_of_unknown(client, name, listed)
         for outage in filter(None, map(outage_text, listed)):
-            sys.stderr.write(f"skep: warning: {outage}\n")
+            tell(f"skep: warning: {outage}")
     if quiet:
         say(*(plain(replica["id"]) for replica in found if replica["id"]))
         return
@@ -102,7 +99,7 @@ def _warn_of_unknown(client: Client, name: str, listed: list[View]) -> bool:
         state = tables.state_of(client.get(path_of("stack", name)))
         for service in unknown:
             why = service["detail"] or state.detail or f"the stack is {state.word}"
-            sys.stderr.write(f"skep: warning: no replica of {plain(service['name'])} is known: {plain(why)}\n")
+            tell(f"skep: warning: no replica of {plain(service['name'])} is known: {plain(why)}")
     return bool(unknown)
 
 

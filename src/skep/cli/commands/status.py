@@ -10,6 +10,7 @@ from skep.cli.domain_lines import domain_lines, domains, last_outage, outage_lin
 from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
+from skep.installation.selection import site_command
 
 
 def status(client: Client, form: str) -> None:
@@ -75,7 +76,9 @@ def _unmanaged(client: Client) -> list[str]:
         stacks = client.get("/v1/unmanaged-stacks")
     except CommandError as error:
         return _omitted(error, "\nCannot list the stacks that run without skep")
-    rows = tuple((stack["name"], stack["cluster"], str(stack["services"]), stack["command"]) for stack in stacks)
+    rows = tuple(
+        (stack["name"], stack["cluster"], str(stack["services"]), site_command(stack["command"])) for stack in stacks
+    )
     lines = Table(("STACK", "CLUSTER", "SERVICES", "COMMAND"), rows).lines()
     return ["", "Not managed by skep. To adopt a stack, run its command with its file:", *lines] if rows else []
 
@@ -118,7 +121,7 @@ def _problem_lines(problems: Sequence[View], ready: set[str], wide: bool) -> lis
                 *(line for problem in found[:limit] for line in _problem(problem, ready, limit)),
             ]
             if limit and len(found) > limit:
-                lines.append(f"  and {len(found) - limit} more: skep status -o wide")
+                lines.append(f"  and {len(found) - limit} more: {site_command('skep status -o wide')}")
     return lines
 
 
@@ -139,7 +142,7 @@ def _problem(problem: View, ready: set[str], limit: int | None) -> list[str]:
         ("Next", _step(problem["next"], problem["nextAtSeconds"], now_s)),
         ("Then", _step(problem["then"], problem["thenAtSeconds"], now_s)),
         ("To do", problem["advice"] if is_yours else ""),
-        ("Command", problem["command"] if is_yours else ""),
+        ("Command", site_command(problem["command"]) if is_yours else ""),
     )
     lasted = age(max(0.0, now_s - problem["sinceSeconds"]))
     title = plain(f"{problem['kind']}/{problem['name']}: {problem['cause']} (for {lasted})")

@@ -4,7 +4,7 @@ import os
 import sys
 from pathlib import Path
 
-from skep.cli.output import say
+from skep.cli.output import print_data
 from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
 from skep.settings import SETTINGS
 from skep.system.folders import expanded
@@ -66,7 +66,7 @@ def systemd_unit(**flags: Flag) -> None:
     install = INSTALL_FOR_USER if is_for_user else INSTALL_FOR_SYSTEM
     target = "default.target" if is_for_user else "multi-user.target"
     head = f"# Written by `skep systemd-unit`.\n{install}"
-    say(*UNIT.format(head=head, command=" ".join(map(quoted, words)), target=target).splitlines())
+    print_data(*UNIT.format(head=head, command=" ".join(map(quoted, words)), target=target).splitlines())
 
 
 def _absolute(word: str, unit: str) -> str:

@@ -14,7 +14,7 @@ from functools import partial
 
 from skep.cli.board import active_board
 from skep.cli.errors import CommandError
-from skep.cli.output import flush, plain, say, without_controls
+from skep.cli.output import flush, plain, say, tell, without_controls
 from skep.cli.polling import POLL_S
 from skep.cli.question import ask
 from skep.model.errors import SkepError
@@ -62,7 +62,7 @@ class Terminal:
         if board := active_board():
             board.print_above(self._line(address, text))
         else:
-            print(self._line(address, text), file=sys.stderr, flush=True)
+            tell(self._line(address, text))
 
     def end_progress(self, done: Collection[str]) -> None:
         if board := active_board():

@@ -27,6 +27,7 @@ from skep.cli.top.text import (
     spread,
     wrap,
 )
+from skep.installation.selection import site_command, with_site_commands
 
 WIDE = 130
 """From this width on, the parts of a problem stand in columns."""
@@ -55,7 +56,7 @@ def domain_list(overview: Overview, width: int, height: int) -> list[Line]:
     notes: list[Line] = []
     for note in domain_lines.notes(overview.domains):
         indent = " " * (2 + len(note) - len(note.lstrip()))
-        notes += hang([("", indent)], [("", note.lstrip())], width)
+        notes += hang([("", indent)], [("", with_site_commands(note.lstrip()))], width)
     well = flow(([(GREEN, "✓ "), ("", plain(domain.name))] for domain in overview.domains if domain.is_well), width)
     lines = _first(lines, max(2, height - len(notes) - bool(well))) + notes
     return _first(lines + well, height)
@@ -217,7 +218,7 @@ class ProblemList:
                 when = [(f"{style} {BOLD}", f" {countdown(at_s, self._state.now_s)}")] if is_timed else []
                 steps.append([(style, prefix + problem[field]), *when])
         if not steps and problem["command"] and not self._complete:
-            return [[(GREY, "run: "), ("", problem["command"])]]
+            return [[(GREY, "run: "), ("", site_command(problem["command"]))]]
         return steps
 
     def _advice(self, problem: Item) -> str:
@@ -225,7 +226,7 @@ class ProblemList:
         if not problem["advice"] or problem["advice"] in self._given:
             return ""
         first = self._advised[problem["advice"]]
-        return str(problem["advice"]) if first is problem else f"Same advice as for {first['name']}."
+        return with_site_commands(problem["advice"]) if first is problem else f"Same advice as for {first['name']}."
 
     def _notes(self, problem: Item, width: int) -> list[Line]:
         overview = self._state.overview
@@ -239,7 +240,7 @@ class ProblemList:
         notes += [
             ("on ", GREY, ", ".join(name for name in nodes if name != problem["name"])),
             ("", "", self._advice(problem)),
-            ("run: ", BOLD, problem["command"]),
+            ("run: ", BOLD, site_command(problem["command"])),
         ]
         return [line for label, style, text in notes if text for line in wrap([(GREY, label), (style, text)], width)]
 
@@ -250,7 +251,7 @@ def unmanaged_lines(stacks: Sequence[Item], row: int, selected: str, width: int)
     heading = [] if row else wrap([(BOLD, "Not managed by skep"), (GREY, "  adopt a stack with its file")], width)
     name = [(SELECTED if selected else "", stack["name"]), (GREY, f" {counted(stack['services'], 'service')}")]
     label_width = min(width // 2, 14 + max(display_width(other["name"]) for other in stacks))
-    return heading + hang([("", "  "), *fit(name, label_width)], [("", stack["command"])], width)
+    return heading + hang([("", "  "), *fit(name, label_width)], [("", site_command(stack["command"]))], width)
 
 
 def event_parts(event: Item, now_s: float, selected: bool = False) -> tuple[Line, Line]:

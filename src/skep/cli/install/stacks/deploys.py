@@ -12,6 +12,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, StackServer
+from skep.cli.output import flush, say
 from skep.cli.polling import poll
 from skep.cli.wait import Goal, PlainProgress, wait_for
 from skep.planner.stacks.delivery import awaited_first, waves
@@ -96,8 +97,8 @@ class _Deploys:
 
 
 def _print(lines: Iterable[str]) -> None:
-    for line in lines:
-        print(line, flush=True)
+    say(*lines)
+    flush()
 
 
 def _untold(effects: DeployEffects, told: Collection[str]) -> list[str]:
