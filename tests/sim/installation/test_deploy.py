@@ -1,12 +1,14 @@
 """The stacks of `skep deploy`, through the real API, on a simulated Swarm."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
 from skep.cli.errors import CommandError
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.server import StackServer
 from skep.installation.server_settings import FolderSettings
 from skep.installation.stack_files import other_stacks, stack_reader
 from skep.model.installed import ExpectedServers
@@ -163,6 +165,19 @@ def test_an_unchanged_stack_that_is_down_is_no_success(site: Roads) -> None:
     site.site.world.mark_bad("web:1")
     site.command("start")
     assert "stack/shop" in failure(site, "shop")
+
+
+def test_a_dead_stack_that_the_plan_has_missed_is_no_success(site: Roads) -> None:
+    site.start(Road.INSTALL, stack())
+    site.command("stop")
+    laptop = site.laptop
+    release = ApiRelease(laptop.folder, SETTINGS, laptop.read(), StackOptions(timeout_s=30), LoginsTo(laptop))
+    with patch.object(StackServer, "objects", side_effect=CommandError("no server leads")):
+        release.preview([])
+    site.site.world.mark_bad("web:1")
+    site.command("start")
+    with pytest.raises(CommandError, match="stack/shop"):
+        release.deliver(lambda: None)
 
 
 @pytest.mark.slow

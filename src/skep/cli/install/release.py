@@ -1,7 +1,7 @@
 """The calls of `skep deploy` to the servers' API. The plan and the deploys are those of an install."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -101,17 +101,19 @@ class ApiRelease:
         require_lock()
         self._has_delivered = True
         announce_or_warn(self._client, self.settings.name, builds_of(self.chosen))
-        deliver_stacks(self._client, self.stacks, self.options, told=self._plan.lines, require_lock=require_lock)
-        self._require_running()
+        deployed = deliver_stacks(
+            self._client, self.stacks, self.options, told=self._plan.lines, require_lock=require_lock
+        )
+        self._require_running(deployed)
 
-    def _require_running(self) -> None:
+    def _require_running(self, deployed: Collection[str]) -> None:
         """Raise CommandError unless each stack runs the folder's version, also one that needed no deploy."""
         server = StackServer(self._client, self.stacks, replace(self.options, pull=Pull.NO))
         found = self._with_retries(lambda: Comparison(server))
         if failures := found.not_running():
             raise CommandError("\n".join(failures))
-        untouched = sorted(found.generations.items() & self._plan.generations.items())
-        if goals := [Goal(f"stack/{name}", generation) for name, generation in untouched]:
+        untouched = sorted(found.generations.keys() - deployed)
+        if goals := [Goal(f"stack/{name}", found.generations[name]) for name in untouched]:
             wait_for(self._client, goals, self.options.timeout_s, names_domains=False)
 
     def domain_lines(self) -> list[str]:

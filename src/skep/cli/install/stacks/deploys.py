@@ -28,8 +28,8 @@ def deliver_stacks(
     *,
     told: Collection[str] = (),
     require_lock: Callable[[], None] = lambda: None,
-) -> None:
-    """Deploy the due stacks, and wait for each. `told` are the plan's lines, which are not repeated.
+) -> Collection[str]:
+    """Deploy the due stacks, wait for each, and return their names. The plan's lines in `told` are not repeated.
 
     A stack that fails or is blocked holds back no other. Raises one CommandError for all that were not seen to succeed.
     In a rebuild the server orders the stacks' starts, so all are sent at once and restore together.
@@ -55,6 +55,7 @@ def deliver_stacks(
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise CommandError("\n".join(failures))
+    return found.due.keys()
 
 
 class _Deploys:

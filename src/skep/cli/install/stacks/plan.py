@@ -1,7 +1,7 @@
 """Words the plan for a folder's stacks."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
@@ -43,14 +43,12 @@ class StacksPlan:
 
     is_settled: the stacks were compared, and an install would report none of them as failed.
     obstacles: the reasons why the lines may lack a restart.
-    generations: those of the compared stacks that the server has.
     """
 
     lines: Sequence[str]
     has_work: bool
     is_settled: bool = True
     obstacles: tuple[str, ...] = ()
-    generations: Mapping[str, int] = field(default_factory=dict)
 
 
 def plan_stacks(
@@ -91,7 +89,6 @@ def plan_stacks(
         bool(found.due),
         not found.abandoned(),
         tuple(obstacles),
-        found.generations,
     )
 
 
