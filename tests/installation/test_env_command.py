@@ -169,3 +169,8 @@ def test_simultaneous_changes_all_arrive(secrets: Secrets) -> None:
     with ThreadPoolExecutor() as threads:
         list(threads.map(lambda name: change_variables(secrets, "shop", {name: "1"}), "ABC"))
     assert environment(secrets) == ["A=1", "B=1", "C=1"]
+
+
+@pytest.mark.parametrize("line", ["shop A=1", "shop set A=1"])
+def test_a_guessed_order_of_words_gets_the_right_one(line: str) -> None:
+    assert "skep env set STACK NAME=VALUE" in run_skep("env", *line.split()).err

@@ -223,6 +223,8 @@ class TableGroup(click.Group):
         except click.NoSuchCommand as error:
             if self._path == ("env",) and (len(args) == 1 or args[1].startswith("-")):  # `skep env STACK`
                 return super().resolve_command(ctx, ["ls", *args])
+            if self._path == ("env",) and any("=" in word for word in args[1:]):
+                ctx.fail("To set a variable, run `skep env set STACK NAME=VALUE`.")
             if hint := COMMAND_HINTS.get(" ".join((*self._path, error.command_name))):
                 ctx.fail(f"{error.message} {hint}")
             if not self._path and any(row.path == ("stack", error.command_name) for row in COMMANDS):
