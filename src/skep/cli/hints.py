@@ -17,6 +17,7 @@ COMMAND_HINTS = {
     "proxy": f"{_FORWARD} The HTTPS proxy is a stack: see `skep ps proxy` and `skep stack logs proxy`.",
     "scale": _SCALE,
     "releases": "To list a stack's deploys, run `skep stack history NAME`.",
+    "alerts": "`skep status` lists the problems, and `skep notify test NAME` tries a receiver. See docs/watch.md.",
     "cordon": _DRAIN,
     "uncordon": _ACTIVATE,
     "service": "skep manages services as workloads. To list them, run `skep workload ls`.",

@@ -306,6 +306,23 @@ def interrupted(site: Site, version: str, **keys: Any) -> None:
     site.sleep(10)
 
 
+def test_an_outage_in_a_slow_release_names_the_rollback(site: Site) -> None:
+    keys: dict[str, Any] = {"volumes": ["data:/data"], "healthcheck": {"test": "check", "start_period": "5m"}}
+    site.sim.overview = True
+    site.laptop.restart_server()
+    site.release("1", **keys)
+    site.swarm.services.unhealthy_images["shop:2"] = "HTTP 500"
+    interrupted(site, "2", **keys)
+    site.sleep(60)
+    assert "Cause: shop_web has no ready replica while rolling out generation 2" in site.last_lines()
+    assert "`skep rollback shop`" in site.last_lines()
+
+    site.swarm.services.unhealthy_images["shop:1"] = "HTTP 500"
+    site.laptop.post("/v1/stacks/shop/rollback", {})
+    site.sleep(60)
+    assert "To do: Begin with shop_web" in site.last_lines()
+
+
 def test_a_stop_does_not_turn_a_bad_release_into_a_success(site: Site) -> None:
     site.release("1")
     interrupted(site, "deaf")

@@ -418,7 +418,7 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     files = request(replace(laptop.read()[0].spec, rollback_on_failure=True))
     [change] = laptop.run(laptop.project.core.commands.apply(files, Caller("ann")))
     with pytest.raises(
-        CommandError, match=r"(?s)was rolled back.*data was not rolled back.*`skep stack restore shop --at \w+`"
+        CommandError, match=r"(?s)was rolled back.*data was not rolled back.*`skep stack restore shop --at \w+ --wait`"
     ):
         wait.wait_for(laptop, [wait.Goal(change.key, change.generation, own=True)], 300)
 

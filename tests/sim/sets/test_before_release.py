@@ -221,7 +221,7 @@ async def test_the_set_from_before_a_failed_release_outlasts_its_mends(app: Appl
     await app.core.commands.rollback(SHOP, None, ANN)
     await app.settle()
     assert backups(app) == [backup]
-    assert f"`skep stack restore shop --at {backup.set_id}`" in await stated(app, "DataNotRolledBack")
+    assert f"`skep stack restore shop --at {backup.set_id} --wait`" in await stated(app, "DataNotRolledBack")
     await app.do(BACKUP)
     assert not await stated(app, "DataNotRolledBack")
 

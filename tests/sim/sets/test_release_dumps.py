@@ -45,7 +45,7 @@ async def test_the_dump_of_a_release_outlasts_keep_and_undoes_it(app: Applicatio
 
     await app.core.commands.rollback(SHOP, None, ANN)
     await app.settle()
-    assert f"`skep stack restore shop db --at {backup.set_id}`" in await stated(app, "DataNotRolledBack")
+    assert f"`skep stack restore shop db --at {backup.set_id} --wait`" in await stated(app, "DataNotRolledBack")
     await app.start(RESTORE, selected=("cache",), force=True)
     assert (await app.result()).state == "succeeded"
     assert await stated(app, "DataNotRolledBack")
@@ -138,7 +138,7 @@ def test_the_fix_of_a_failed_release_keeps_both_dumps(is_backup_waiting: bool) -
         assert later.state == "succeeded"
         assert spared_sets(await app.core.catalog.require(SHOP)) == {first.set_id, later.set_id}
         await app.core.commands.rollback(SHOP, None, ANN)
-        assert f"shop db --at {first.set_id}`" in await stated(app, "DataNotRolledBack")
+        assert f"shop db --at {first.set_id} --wait`" in await stated(app, "DataNotRolledBack")
 
     with_application(body)()
 

@@ -240,6 +240,15 @@ _CRASHING_RELEASE = Rule(
 )
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
+_DOWN_IN_RELEASE = Rule(
+    NEVER,
+    "{change}",
+    f"The new version of {{name}} is not ready. Read `{_LOGS}`. Unless it is still starting or migrating, "
+    "run `skep rollback {owner}`.",
+    RULES["Updating"].command,
+)
+"""Replaces the rule for Updating while visitors get no answer. A start may take minutes before it counts as failed."""
+
 _CRASH_CAUSES = {
     Cause.NOT_STARTED: Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
     Cause.OUT_OF_MEMORY: Rule(
@@ -417,11 +426,17 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return _pull_rule(cause)
     if reason == "HoldsData" and facts.has_sick_holder:
         return replace(RULES[reason], advice="To keep the data, repair the machine.")
-    if reason == "CrashLooping" and FREQUENT_CRASHES in stated:
-        return _frequent_rule(facts.crashes)
     if reason == "CrashLooping":
-        return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
+        return _loop_rule(facts, stated, cause)
+    if reason == "Updating" and _is_down_in_release(facts):
+        return _DOWN_IN_RELEASE
     return _failed_deploy_rule(stated) if reason == "DeployFailed" else RULES[reason]
+
+
+def _is_down_in_release(facts: ObjectFacts) -> bool:
+    """Whether a service with a domain or URL has no ready replica during a release that can be rolled back."""
+    is_release = facts.can_roll_back and not (facts.scaling or facts.restarting)
+    return is_release and facts.view.url is not None and not facts.view.ready
 
 
 def _pull_rule(cause: Cause | None) -> Rule:
@@ -435,6 +450,12 @@ def _failed_deploy_rule(stated: dict[str, Condition]) -> Rule:
     if "ObjectMissing" in stated:
         return _DEPLOY_AGAIN
     return RULES["DeployHeld"] if "DeployHeld" in stated else RULES["DeployFailed"]
+
+
+def _loop_rule(facts: ObjectFacts, stated: dict[str, Condition], cause: Cause | None) -> Rule:
+    if FREQUENT_CRASHES in stated:
+        return _frequent_rule(facts.crashes)
+    return _crash_rule(facts.release, stated["CrashLooping"], _CRASH_CAUSES.get(cause) if cause else None)
 
 
 def _frequent_rule(crashes: CrashHistory) -> Rule:

@@ -185,7 +185,7 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
             return (
                 f"the data was not rolled back. To return to {backup} from before generation {revision.generation}, "
                 f"and lose all changes since {time_text(deploy.set_s)}, run "
-                f"`{restore_command(stack, services=services)} --at {deploy.set_id}{source}`{rest}"
+                f"`{restore_command(stack, services=services)} --at {deploy.set_id}{source} --wait`{rest}"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
 

@@ -117,12 +117,15 @@ def disruptions(
 ) -> Disruptions:
     """The outages of the workloads that `service` needs, of the cluster and its nodes, and a round that has stopped."""
     found: dict[str, Disruption] = {}
+    rollouts: dict[str, ProblemView] = {}
     for problem in (problem for problem in problems if problem.cluster == cluster):
         if disruption := _of_hosts(problem):
             found[f"{problem.id}/{problem.reason}"] = disruption
+        elif problem.reason == "Updating":
+            rollouts[problem.id] = problem
     for spec, view in needed:
         if view.cluster == cluster and (state := outage_of(spec, view)):
-            outage = _of_workload(view, state, is_own=view.name == service.name)
+            outage = _of_workload(view, state, rollouts.get(view.key), is_own=view.name == service.name)
             found[f"{view.key}/{state}"] = replace(outage, is_of_proxy=not _explains_errors(service, spec))
     return found
 
@@ -134,11 +137,14 @@ def awaits_domain(kind: str, cluster: str, since_s: float, dead: Iterable[Proble
     return any(problem.cluster == cluster and since_s <= problem.since_s + NOTICE_S for problem in dead)
 
 
-def _of_workload(view: KeyView, state: UrlState, *, is_own: bool) -> Disruption:
+def _of_workload(view: KeyView, state: UrlState, rollout: ProblemView | None, *, is_own: bool) -> Disruption:
     """The disruption that a workload without a ready replica stands for."""
     has_failed_release = any(condition.reason == "RevisionFailed" for condition in view.conditions)
     advice = replica_advice(view.name, has_failed_release=has_failed_release) if state is UrlState.FAILING else ""
-    return Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state, is_own=is_own, advice=advice)
+    outage = Disruption(f"{view.name} {OUTAGE_WORDS[state]}", state, is_own=is_own, advice=advice)
+    if rollout and rollout.advice and state is UrlState.FAILING:
+        return replace(outage, text=f"{outage.text} while {rollout.cause}", advice=rollout.advice)
+    return outage
 
 
 def _of_hosts(problem: ProblemView) -> Disruption | None:
