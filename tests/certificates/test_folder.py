@@ -183,7 +183,7 @@ def test_if_one_can_not_be_renewed_none_is(folder: CertificateFolder) -> None:
     assert content(folder.path) == before
 
 
-def test_a_renewal_after_one_that_was_cut_short_mends_it(folder: CertificateFolder) -> None:
+def test_a_renewal_after_one_that_was_cut_short_fixes_it(folder: CertificateFolder) -> None:
     ann, eve = client(folder, "ann", "viewer"), client(folder, "eve")
     (Path(ann.path) / "key.pem").write_bytes((Path(eve.path) / "key.pem").read_bytes())
     found = folder.listed(NOW_S)[1]

@@ -379,7 +379,7 @@ def test_two_ready_nodes_with_one_label_are_a_humans_business() -> None:
 
 
 def test_a_swarm_that_skep_did_not_make_is_joined_through_its_host() -> None:
-    """The origin document's way: `--host`, here `Host`."""
+    """InfraKit's guide's way: `--host`, here `Host`."""
 
     async def check(stage: Stage, world: World) -> None:
         founder = await stage.machines.provision(InstanceSpec(init="docker swarm init\n"))

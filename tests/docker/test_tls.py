@@ -208,7 +208,7 @@ async def test_a_ca_that_was_replaced_is_trusted_no_more_without_a_restart(ours:
         await engine.close()
 
 
-async def test_files_that_are_mended_are_read_at_the_next_call(ours: Authority) -> None:
+async def test_files_that_are_fixed_are_read_at_the_next_call(ours: Authority) -> None:
     files = ours.issue("client", "ann")
     shutil.move(files.key, f"{files.key}.away")
     async with serving_tcp(answer, ours.server("127.0.0.1")) as port:

@@ -18,7 +18,7 @@ from tests.engines.cache import cached
 from tests.engines.host import EngineMissingError, HostEngine, host_engine
 
 BOX = "williamyeh/ubuntu-trusty64-docker"
-"""The name that the origin document's specs give it."""
+"""The name that InfraKit's guide's specs give it."""
 IMAGE = "skep/vagrant-box:1"
 RELEASE = "bookworm"
 PACKAGES = "docker.io,iptables,iproute2,busybox-static,openssh-server,sudo"

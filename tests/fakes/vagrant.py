@@ -85,7 +85,7 @@ class FakeVagrant:
         """From now on `vagrant VERB` prints this and fails, having made what it makes."""
         (self.folder / f"fail-{verb}").write_text(output)
 
-    def mend(self, verb: str) -> None:
+    def fix(self, verb: str) -> None:
         """It fails no more."""
         (self.folder / f"fail-{verb}").unlink()
 

@@ -54,7 +54,7 @@ def test_a_size_of_zero_is_one_where_it_is_written() -> None:
     simulated(body)
 
 
-def test_free_leaves_the_machines_and_a_commit_takes_them_back() -> None:
+def test_free_leaves_the_machines_and_a_commit_reclaims_them() -> None:
     async def body(site: Site) -> None:
         await site.commit(5)
         await site.converged()
@@ -110,7 +110,7 @@ def test_a_group_that_is_being_destroyed_stays_with_its_plugin_too() -> None:
 
 
 def test_a_destroy_that_can_not_succeed_is_ended_by_free() -> None:
-    """What is left stays, and a commit takes it back."""
+    """What is left stays, and a commit reclaims it."""
 
     async def body(site: Site) -> None:
         await site.commit(3)

@@ -132,7 +132,7 @@ def test_a_path_becomes_the_same_object_in_an_install_and_by_hand(secrets: Secre
         *((f"{path}:/x", "outside the installation's") for path in ("../../../a", "./far", "./far/file", "./lost")),
     ],
 )
-def test_an_unfit_path_gets_one_error(secrets: Secrets, mount: Any, expected: str) -> None:
+def test_a_bad_path_gets_one_error(secrets: Secrets, mount: Any, expected: str) -> None:
     message = fault(secrets, mount)
     assert expected in message and "hunter2" not in message
 

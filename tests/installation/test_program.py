@@ -105,7 +105,7 @@ def test_the_archive_fits_the_host_and_not_the_laptop(wheels: Path, architecture
         assert {(member.isdir(), member.mode) for member in tar} == {(True, 0o755), (False, 0o644)}
 
 
-def test_an_unfit_host_is_refused_with_all_faults(wheels: Path) -> None:
+def test_an_unsupported_host_is_refused_with_all_faults(wheels: Path) -> None:
     with pytest.raises(RefusedError, match=r"Python 3\.10 is too old.*not armv7l.*glibc"):
         fetch(Platform((3, 10), "armv7l", (0, 0)), wheels)
     with pytest.raises(RefusedError, match=r"Python 3\.15 is too new"):

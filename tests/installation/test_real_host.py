@@ -202,7 +202,7 @@ async def test_roots_unit_is_taken_over_and_its_store_moved(bed: RealBed) -> Non
     async with bed.host.lock("ann"):
         await bed.prepare(FIRST)
         await take_over(bed)
-        await mend_edits(bed)
+        await fix_edits(bed)
         await finish_a_move(bed)
         await find_other_servers(bed)
 
@@ -240,7 +240,7 @@ async def take_over(bed: RealBed) -> None:
     assert machine.run("find /opt/skep/setups/*/settings -perm /077") == ""
 
 
-async def mend_edits(bed: RealBed) -> None:
+async def fix_edits(bed: RealBed) -> None:
     bed.machine.run("echo '# edited' >>/opt/skep/current/settings/skep.toml; systemctl disable skep")
     state = await bed.host.examine()
     assert state.setup and (state.setup.settings, state.is_running) == ("", False)

@@ -87,7 +87,7 @@ OLD_FIRST = [
 
 NEW_ONLY = [
     Row(
-        "what never served is mended by the new template, at once",
+        "what never served is fixed by the new template, at once",
         numbered(3, "a", settled=OLD),
         "1=m1~%@a 2=m2~!@a 3=m3~%@a",
         "stop m2 Unhealthy, create 1 Missing @a, create 3 Missing @a, create 4 Outdated @a",

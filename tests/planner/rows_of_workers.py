@@ -78,10 +78,10 @@ CATTLE = [
         "",
         under_way="create #r",
     ),
-    Row("drift is mended in place", cattle(2), "m1 m2d", "update m2 Drifted"),
+    Row("drift is fixed in place", cattle(2), "m1 m2d", "update m2 Drifted"),
     Row("drift of what does not run waits", cattle(2), "m1 m2+d", ""),
-    Row("drift under mending is left", cattle(2), "m1 m2d", "", under_way="update m2"),
-    Row("drift that could not be mended waits", cattle(2), "m1 m2d", "", (N.BACKING_OFF,), "failed update m2 1 160"),
+    Row("drift under repair is left", cattle(2), "m1 m2d", "", under_way="update m2"),
+    Row("drift that could not be fixed waits", cattle(2), "m1 m2d", "", (N.BACKING_OFF,), "failed update m2 1 160"),
     Row("a roll begins with the surge (N35)", cattle(3), "m1~ m2~ m3~", "create Outdated"),
     Row("a roll waits for the surge", cattle(3), "m1~ m2~ m3~ m4+", ""),
     Row(

@@ -174,9 +174,9 @@ def test_proxies_decide_the_state_and_visitors_the_problem(last: Result, state: 
     assert not advice or failure_of(last)[1].startswith(advice)
 
 
-@pytest.mark.parametrize(("is_own", "advice"), [(True, "Mend web"), (False, "The proxy has no router")])
+@pytest.mark.parametrize(("is_own", "advice"), [(True, "Fix web"), (False, "The proxy has no router")])
 def test_only_the_services_own_outage_explains_a_missing_router(is_own: bool, advice: str) -> None:
-    causes = [Disruption("", advice="Mend db"), Disruption("", is_own=is_own, advice="Mend web")]
+    causes = [Disruption("", advice="Fix db"), Disruption("", is_own=is_own, advice="Fix web")]
     assert failure_of(result(FOREIGN, FOREIGN), causes)[1].startswith(advice)
 
 
@@ -212,10 +212,10 @@ def test_unknown_proxies_are_soon_asked_for_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("causes", "advice"), [(["node", "db"], "Begin with the failed host"), (["node"], "See the"), (["db"], "Mend db")]
+    ("causes", "advice"), [(["node", "db"], "Begin with the failed host"), (["node"], "See the"), (["db"], "Fix db")]
 )
 def test_an_error_after_the_loss_of_a_needed_host_points_at_that_host(causes: list[str], advice: str) -> None:
-    known = {"node": Disruption("", is_of_hosts=True, is_accident=True), "db": Disruption("", advice="Mend db")}
+    known = {"node": Disruption("", is_of_hosts=True, is_accident=True), "db": Disruption("", advice="Fix db")}
     failing = [replace(probe(at_s, 500), disruptions={id: known[id] for id in causes}) for at_s in (30, 60)]
     assert record(probe(0), *failing).advice.startswith(advice)
 

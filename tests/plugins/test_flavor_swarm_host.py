@@ -126,7 +126,7 @@ def test_no_tag_becomes_a_command_of_the_script(tmp_path: Path, tags: Mapping[st
 
 
 def test_a_swarm_is_founded_joined_and_ended_with_nothing_but_infrakits_tags(tmp_path: Path) -> None:
-    """infrakit-compat.md 4.1, and the order of the origin document: workers go before managers."""
+    """infrakit-compat.md 4.1, and the order of InfraKit's guide: workers go before managers."""
 
     async def check(stage: Stage) -> None:
         managers = [await stage.make(MANAGER, logical_id) for logical_id in MANAGERS]

@@ -110,7 +110,7 @@ async def test_a_machine_that_wrote_its_vagrantfile_is_removed_with_the_true_one
         await plugin.destroy(name)
     assert written.read_text() == true
     assert sorted(path.name for path in notes.iterdir()) == ["machines"]
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     await plugin.destroy(name)
     assert (vagrant.removed_with(), names(folder)) == (true, [])
 
@@ -156,7 +156,7 @@ async def test_the_removal_of_a_machine_without_tags_is_tried_again(
     vagrant.fail("destroy", "not yet")
     with pytest.raises(RejectedError, match="not yet"):
         await plugin.destroy(name)
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     plugin = await restart()
     assert await lives(plugin) == {}
     await until(lambda: asyncio.to_thread(lambda: names(folder)), [])
@@ -205,7 +205,7 @@ async def test_the_removal_of_a_machine_whose_tags_can_not_be_read_is_tried_agai
     vagrant.fail("destroy", "not yet")
     with pytest.raises(RejectedError, match="not yet"):
         await plugin.destroy(name)
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     plugin = await restart()
     assert await lives(plugin) == {}
     await until(lambda: asyncio.to_thread(lambda: names(folder)), [])

@@ -115,8 +115,8 @@ async def test_a_machine_that_neither_came_up_nor_went_stays_on_the_books(
     ):
         await plugin.provision(spec("one"))
     assert len(await lives(plugin)) == len(vagrant.machines()) == 1
-    vagrant.mend("up")
-    vagrant.mend("destroy")
+    vagrant.fix("up")
+    vagrant.fix("destroy")
     name = await plugin.provision(spec("one"))
     assert await lives(plugin) == {name: Life.RUNNING}
     assert len(vagrant.machines()) == 1
@@ -133,7 +133,7 @@ async def test_a_machine_that_vagrant_can_not_remove_stays_on_the_books(
     (shown,) = await plugin.describe({})
     assert (shown.id, list(vagrant.machines())) == (name, [name])
     assert "The machine is locked" in shown.detail
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     await plugin.destroy(name)
     assert (await lives(plugin), vagrant.machines()) == ({}, {})
 
@@ -151,7 +151,7 @@ async def test_a_removal_that_failed_is_tried_again_until_it_is_done(
         clock.end_one()
     await until(lambda: asyncio.to_thread(lambda: len(clock.asked_s)), len(PAUSES_S) + 2)
     assert clock.asked_s == [*PAUSES_S, PAUSES_S[-1], PAUSES_S[-1]]
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     clock.end_one()
     await until(lambda: lives(plugin), {})
     assert vagrant.machines() == {}
@@ -193,7 +193,7 @@ async def test_a_removal_that_failed_on_a_full_disk_is_not_forgotten(
     with capture_logs(), file_size_max(4), pytest.raises(RejectedError, match="vagrant destroy -f failed"):
         await plugin.destroy(name)
     assert not [file for file in names(folder / name) if file.endswith(".new")]
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     plugin = await restart()
     assert list(await lives(plugin)) == [name]
     await until(lambda: lives(plugin), {})
@@ -266,7 +266,7 @@ async def test_a_new_process_goes_on_with_a_removal(
     vagrant.fail("destroy", "no")
     with pytest.raises(RejectedError):
         await plugin.destroy(name)
-    vagrant.mend("destroy")
+    vagrant.fix("destroy")
     plugin = await restart()
     assert await lives(plugin) == {name: Life.RUNNING}
     await until(lambda: lives(plugin), {})

@@ -246,7 +246,7 @@ class ContainerScenario(Keeper):
 
     # --- phase two ------------------------------------------------------------------------------------------------
 
-    async def _mend(self) -> None:
+    async def _fix(self) -> None:
         await self._start_registry()
         for name, document in list(self.wanted.items()):
             if document["Image"] in BAD_IMAGES:

@@ -146,7 +146,7 @@ class Scenario(Keeper):
 
     # --- phase two --------------------------------------------------------------------------------------------------
 
-    async def _mend(self) -> None:
+    async def _fix(self) -> None:
         for name, document in list(self.wishes.documents.items()):
             if document.get("Image") == BAD_IMAGE:
                 await self._apply(self.wishes.of_workload(name, IMAGES[0]))

@@ -201,7 +201,7 @@ class JobScenario(ContainerScenario):
 
     # --- phase two ------------------------------------------------------------------------------------------------
 
-    async def _mend(self) -> None:
+    async def _fix(self) -> None:
         """Whoever failed as often as he may is tried again, and what can't end well is another job now."""
         await self._start_registry()
         for name, document in list(self.wanted.items()):

@@ -85,7 +85,7 @@ class Keeper:
         """What is not as it shall be; empty when everything is."""
         raise NotImplementedError
 
-    async def _mend(self) -> None:
+    async def _fix(self) -> None:
         """After the last fault: people ask for what can be had."""
 
     async def _insist(self) -> None:
@@ -151,7 +151,7 @@ class Keeper:
     async def _calm(self) -> None:
         self.sim.world.calm()
         self._life.gate.disarm()
-        await self._mend()
+        await self._fix()
         await self._revive()
         self._life.gate.disarm()
         self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. calm")

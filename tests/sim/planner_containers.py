@@ -20,7 +20,7 @@ LOST_S = 30.0
 LOST_SHARE = 0.55
 PROVEN_S = 2.0
 NEVER_WELL, FOR_EVER_S = "f4", 1e9
-"""A template of which nothing gets well before all is mended."""
+"""A template of which nothing gets well before all is fixed."""
 ENDED = (Life.DEAD, Life.GONE)
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from skep.api.revocations import CERTIFICATES_PATH, LINKS_PATH
 from skep.controller.loop.late_calls import LATE_PATH
-from skep.controller.operations.drain_queue import LABEL_MARK, MARK
+from skep.controller.operations.drain_queue import DRAINED_PATH, DRAINING_PATH
 from skep.controller.repository.records import RESTORED_PATH
 from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
@@ -84,7 +84,9 @@ KINDS: Mapping[str, type | None] = {
     documents.SERVERS_PATH: documents.ServerSettings,
     documents.PROBLEMS_PATH: documents.ReportedProblems,
     documents.CLOSED_PATH: documents.Closed,
-    **dict.fromkeys((documents.SWARMS_PATH, documents.PROBES_PATH, LATE_PATH, MARK, LABEL_MARK, RESTORED_PATH)),
+    **dict.fromkeys(
+        (documents.SWARMS_PATH, documents.PROBES_PATH, LATE_PATH, DRAINING_PATH, DRAINED_PATH, RESTORED_PATH)
+    ),
     **dict.fromkeys((KEY_DOCUMENT, PEERS_DOCUMENT, HOST_KEYS, CERTIFICATES_PATH, LINKS_PATH)),
     documents.WRITE_TEST_PATH: None,
     "stamp.json": Stamp,

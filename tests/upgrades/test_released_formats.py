@@ -113,7 +113,7 @@ def test_a_service_whose_spec_has_changed_is_written_in_the_newest_format() -> N
 
 
 def _format_of(before: WorkloadSpec, now: WorkloadSpec) -> int:
-    """In which format a service is mended that the first release made of one spec, and that is to follow another."""
+    """In which format a service is fixed that the first release made of one spec, and that is to follow another."""
     written = service_spec.labelled(
         service_spec.render(before, "web:1", "skep", service_spec.NO_NAMES, 1), "u1", "before"
     )

@@ -144,7 +144,7 @@ class Client:
         """Send a request, and return the parsed response.
 
         Raises NoServerError, ServerRefusalError or ConnectionLostError, or a plain CommandError for errors that waiting
-        does not mend.
+        does not fix.
         """
         is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
         with self.waiting(path):

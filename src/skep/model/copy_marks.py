@@ -14,7 +14,7 @@ MARK_LABEL = "skep.copy."
 """The prefix of a mark's label. The volume's name follows it."""
 
 TRIAL_S = 300.0
-"""A volume's services must run this long on their new node before a group may remove the old one."""
+"""The *trial* of a moved volume: its services must run this long on the new node before the old one may go."""
 
 
 class CopyState(StrEnum):

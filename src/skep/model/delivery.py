@@ -9,7 +9,7 @@ class Delivery:
 
     It is stored beside the stack's spec. It outlasts later deploys and rollbacks, and ends with the stack.
 
-    mark: the sender's keyed hash of the rendered content.
+    mark: the sender's keyed hash of the rendered content. An equal mark means that the folder's stack is unchanged.
     contents: the hash of the stored contents, which shows later changes. It has no key, so no view has it.
     confirmed: the sender has seen the deploy succeed.
     """

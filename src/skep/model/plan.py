@@ -100,7 +100,7 @@ class NoteKind(StrEnum):
 
 
 class Cause(Enum):
-    """The causes of a crash loop that its output does not explain, and of a failed pull that no push mends."""
+    """The causes of a crash loop that its output does not explain, and of a failed pull that no push fixes."""
 
     NOT_STARTED = auto()
     OUT_OF_MEMORY = auto()

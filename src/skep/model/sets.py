@@ -1,6 +1,6 @@
 """Stack transfers: the backups, restores and drills of whole stacks.
 
-A *set* is one backup of a stack (`backup_sets.py`). A *drill* is a trial restore into temporary scratch volumes. A
+A *set* is one backup of a stack (`backup_sets.py`). A *drill* is a test restore into temporary scratch volumes. A
 *copy* is a second, isolated instance of a service, which loads or verifies data. `controller/sets/` tells the rest.
 
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.

@@ -115,5 +115,5 @@ async def _read_marker(end: NamedStore) -> bytes | None:
     return stored.value if stored else None
 
 
-def _decode_marker(mark: bytes | None) -> Closed | None:
-    return None if mark is None else decode(Closed, mark)
+def _decode_marker(marker: bytes | None) -> Closed | None:
+    return None if marker is None else decode(Closed, marker)

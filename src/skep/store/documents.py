@@ -378,10 +378,10 @@ class Closed:
         )
 
 
-def refuse_closed(mark: bytes | None) -> None:
+def refuse_closed(marker: bytes | None) -> None:
     """Raise RefusedError unless the document at CLOSED_PATH is missing."""
-    if mark is not None:
-        raise RefusedError(decode(Closed, mark).why)
+    if marker is not None:
+        raise RefusedError(decode(Closed, marker).why)
 
 
 async def require_open(store: Store) -> None:

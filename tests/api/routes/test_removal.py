@@ -25,7 +25,7 @@ def whole(tmp_path: Path) -> Iterator[Running]:
         server.run(front.stop())
 
 
-def test_the_containers_stay_and_are_taken_back(whole: Running) -> None:
+def test_the_containers_stay_and_are_reclaimed(whole: Running) -> None:
     before = _containers(whole)
     assert len(before) == 2
     status, changes = whole.request("DELETE", "/v1/workloads/web?orphan=true&why=it%20moves")

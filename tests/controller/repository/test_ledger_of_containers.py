@@ -389,7 +389,7 @@ def test_w34_the_last_five_are_remembered_and_nothing_that_is_older_than_five_mi
 
 
 def test_w34_a_new_generation_has_failed_nowhere() -> None:
-    """F5: what is wrong there may be mended by it, and the same ends are not counted again."""
+    """F5: what is wrong there may be fixed by it, and the same ends are not counted again."""
     ended = after(books(), look(dead("1")))
     assert after(forgive(ended), look(dead("1"))).setbacks == ()
 

@@ -208,7 +208,7 @@ SITES = (on_an_engine, on_several_engines, on_a_classic_swarm, pytest.param(on_a
 @pytest.mark.parametrize("on_site", SITES, ids=lambda one: one.__name__)
 def test_the_document_command_for_command(on_site: OnSite, engines: TlsEngines, home: Path) -> None:
     with on_site(engines, home) as site:
-        for step in (submitted, removed_by_hand, fewer_and_none, left_and_taken_back, killed, deleted, told):
+        for step in (submitted, removed_by_hand, fewer_and_none, left_and_reclaimed, killed, deleted, told):
             with phase(f"the document {on_site.__name__}: {step.__name__}"):
                 step(site)
 
@@ -252,7 +252,7 @@ def fewer_and_none(site: Site) -> None:
     assert site.program.counts() == {"nginx": (0, 0)}
 
 
-def left_and_taken_back(site: Site) -> None:
+def left_and_reclaimed(site: Site) -> None:
     """What is forgotten runs on, and is the object's again when it is submitted again."""
     assert site.program.submit(Count=3) == "configured"
     before = site.runs(3)

@@ -1,4 +1,4 @@
-"""The origin document, command for command: InfraKit's programs, real Vagrant, real Docker, two machines in one Swarm.
+"""InfraKit's guide, command for command: InfraKit's programs, real Vagrant, real Docker, two machines in one Swarm.
 
 The document is InfraKit's README of the Swarm flavor. Its programs run as the document starts them, in a folder where
 `build/` and `example/` are what it says; the machines are containers (tests/engines/vagrant_box.py).

@@ -1,4 +1,4 @@
-"""Three installed servers: the leader notices an edited and a stopped one, and `skep install` mends both."""
+"""Three installed servers: the leader notices an edited and a stopped one, and `skep install` fixes both."""
 
 import json
 
@@ -22,7 +22,7 @@ def processes(laptop: Laptop) -> list[str]:
     return [host.run("systemctl show --property=MainPID skep") for host in laptop.hosts]
 
 
-def test_an_install_mends_servers_and_restarts_no_other(laptop: Laptop, tmp_path) -> None:
+def test_an_install_fixes_servers_and_restarts_no_other(laptop: Laptop, tmp_path) -> None:
     engine, hosts = laptop.network.engine, laptop.boot(3)
     laptop.network.hub.publish(restic.build_restic(engine, HELPER_IMAGE))
     laptop.init()

@@ -79,7 +79,7 @@ def test_a_healthy_swarm_passes_and_a_blocked_port_names_its_node(world: World) 
 
 @pytest.fixture(scope="module")
 def own(make_skep: MakeSkep) -> World:
-    """A quickstart that no other file shares. Each test mends what it has broken, except the last."""
+    """A quickstart that no other file shares. Each test fixes what it has broken, except the last."""
     skep = make_skep()
     skep.apply(quickstart(skep))
     return World(skep)
@@ -95,7 +95,7 @@ def network(world: World, name: str, *options: str) -> Iterator[None]:
 
 
 @pytest.mark.slow
-def test_a_wrong_mtu_names_its_node_and_the_advice_mends_it(own: World) -> None:
+def test_a_wrong_mtu_names_its_node_and_the_advice_fixes_it(own: World) -> None:
     worker = own.machines("workers")[1]
     inside(own, worker, "ip", "link", "set", "eth0", "mtu", "1400")
     try:
@@ -192,7 +192,7 @@ def test_a_full_disk_names_its_node(own: World) -> None:
 
 
 @pytest.mark.slow
-def test_a_dead_node_is_stale_and_a_schedule_reports_a_fault_until_it_is_mended(own: World) -> None:
+def test_a_dead_node_is_stale_and_a_fault_is_reported_until_fixed(own: World) -> None:
     def problems() -> list[tuple[str, str]]:
         found = ask(own.skep.socket, "/v1/overview")["problems"]
         return [(one["reason"], one["name"]) for one in found if one["reason"].startswith("Checkup")]

@@ -107,7 +107,7 @@ def test_a_service_that_runs_out_of_memory_each_minute_is_one_alert(swarm: World
     assert alerts(hook, "leak", "resolved") == []
 
 
-def test_a_mended_error_does_not_return_when_a_node_rejoins(swarm: World, hook: Webhook, tmp_path: Path) -> None:
+def test_a_fixed_error_does_not_return_when_a_node_rejoins(swarm: World, hook: Webhook, tmp_path: Path) -> None:
     skep, [machine] = swarm.skep, swarm.machines()
     stack = Stack(swarm, tmp_path, "files", {"web": service() | {"volumes": ["/late:/data"]}}, HOST_NETWORK)
     skep.run("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, stack.name)

@@ -97,7 +97,7 @@ def test_an_adoption_is_planned_before_it_is_applied(skep):
     assert kept_as_planned(skep, spec(skep, "old"), "--adopt") == 2
 
 
-def test_taking_back_a_freed_workload_keeps_its_containers(skep):
+def test_reclaiming_a_freed_workload_keeps_its_containers(skep):
     skep.apply(spec(skep, "freed"))
     skep.run("workload", "free", "freed")
     assert kept_as_planned(skep, spec(skep, "freed")) == 2

@@ -59,7 +59,7 @@ def release(world: World, number: int, kind: str) -> None:
 
 
 def repeated(world: World, *kinds: str) -> None:
-    """All of them, then the way back, and the release that is mended."""
+    """All of them, then the way back, and the release that is fixed."""
     sockets = [world.socket(machine) for machine in world.machines()]
     with phase(f"releases that fail: {', '.join(kinds)}"), Serving(sockets, "shop") as serving:
         for number, kind in enumerate(kinds):
@@ -70,7 +70,7 @@ def repeated(world: World, *kinds: str) -> None:
         back = world.skep.run("workload", "rollback", "shop", "--wait")
         assert "4 containers keep running without a restart" in back
     with Serving(sockets, "shop") as serving:
-        world.skep.apply(json.dumps({**SHOP, "Labels": {"release": "mended"}}))
+        world.skep.apply(json.dumps({**SHOP, "Labels": {"release": "fixed"}}))
         assert serving.least() == 4
 
 

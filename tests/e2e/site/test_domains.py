@@ -95,7 +95,7 @@ def answers(site: Site, domain: str, path: str = "name") -> set[tuple[int, str]]
 
 
 @pytest.mark.timeout(1800)
-def test_bad_releases_are_taken_back_and_a_copy_stays_apart(blog: Site) -> None:
+def test_bad_releases_are_rolled_back_and_a_copy_stays_apart(blog: Site) -> None:
     with blog.laptop.explaining_failures():
         with phase("domains: a good release"), steady_client(blog, BLOG) as visits:
             deploy(blog, "blog", RELEASE="2")

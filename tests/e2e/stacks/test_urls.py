@@ -118,7 +118,7 @@ HEALTH_CHECK = {"test": "wget -q -O /dev/null http://127.0.0.1:8080/", "interval
 
 
 @pytest.mark.timeout(900)
-def test_bad_releases_of_a_domain_are_taken_back(skep: ProxiedSkep, tmp_path: Path) -> None:
+def test_bad_releases_of_a_domain_are_rolled_back(skep: ProxiedSkep, tmp_path: Path) -> None:
     proxy = {**traefik(skep, tmp_path), "networks": ["proxy"]}
     proxy["command"] = f"{proxy['command']} --providers.swarm.refreshSeconds=1"
     file = tmp_path / "stack.yml"

@@ -47,7 +47,7 @@ async def become(flavor: FlavorPlugin, properties: RawJson, machine: InstanceDes
 def test_a_real_swarm_is_founded_filled_and_emptied_over_a_socket(
     host_engine: HostEngine, node_image: str, tmp_path: Path
 ) -> None:
-    """infrakit-compat.md 4.1: with InfraKit's tags alone, and by the order of the origin document."""
+    """infrakit-compat.md 4.1: with InfraKit's tags alone, and by the order of InfraKit's guide."""
 
     async def main() -> None:
         plugins = PluginFolder(tmp_path / "p")

@@ -20,7 +20,7 @@ def spoil(host: AloneHost, ails: Behaviour) -> None:
     host.behaviours = {**host.behaviours, "web:1": ails}
 
 
-def mend(host: AloneHost) -> None:
+def fix(host: AloneHost) -> None:
     host.behaviours = {**host.behaviours, "web:1": Behaviour()}
 
 
@@ -74,7 +74,7 @@ def test_w34_after_five_minutes_it_is_asked_again(ails: Behaviour, seed: int) ->
         spoil(bad, ails)
         await farm.apply(6)
         await farm.clock.sleep(60)
-        mend(bad)
+        fix(bad)
         farm.kill(1)
         await farm.right(200)
         assert spread(farm.world, "web") == [0, 3, 3]
@@ -101,7 +101,7 @@ def test_w34_what_fails_everywhere_is_tried_everywhere_and_as_often_as_ever(seed
         assert len(farm.attempts("create")) <= 6 * 8
         assert all(len(farm.attempts("create", host.name)) >= 5 for host in farm.hosts)
         for host in farm.hosts:
-            mend(host)
+            fix(host)
         await farm.right(400)
 
     farmed(body, engines=3, seed=seed)
@@ -115,7 +115,7 @@ def test_w34_an_engine_that_has_the_only_room_is_asked_all_the_same() -> None:
         await farm.sim.apply({"Name": "web", "Image": "web:1", "Mode": "global"})
         await farm.clock.sleep(120)
         assert len(farm.attempts("create", bad.name)) >= 5
-        mend(bad)
+        fix(bad)
         await farm.clock.sleep(200)
         assert spread(farm.world, "web") == [1, 1, 1]
 

@@ -288,7 +288,7 @@ OF_CONTAINERS = (
         "- len(settled_starting(census)) - settled_in_flight(census))",
         ")",
     ),
-    _numbered("a broken workload is mended by what is broken", "members", "    if serving or", "    if True or"),
+    _numbered("a broken workload is fixed by what is broken", "members", "    if serving or", "    if True or"),
     _numbered(
         "what is made as before leaves before it serves",
         "rollout",

@@ -103,7 +103,7 @@ def test_managers_that_were_freed_and_are_gone_may_come_back_as_another_cluster(
     run(main)
 
 
-def test_one_manager_that_was_freed_is_not_replaced_when_it_is_taken_back() -> None:
+def test_one_manager_that_was_freed_is_not_replaced_when_it_is_reclaimed() -> None:
     """N7: the rules of those that are looked after are theirs, too."""
 
     async def main() -> None:

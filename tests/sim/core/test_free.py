@@ -1,4 +1,4 @@
-"""Keys that are freed: their members stay as they are, nothing of skep's is left behind, and they can be taken back."""
+"""Keys that are freed: their members stay as they are, nothing of skep's is left behind, and they can be reclaimed."""
 
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
@@ -23,7 +23,7 @@ async def left(sim: Simulation, key: Key) -> bool:
     return await sim.store.get(record_path(key)) is not None
 
 
-def test_all_that_is_freed_stays_as_it_is_and_is_taken_back_without_an_act() -> None:
+def test_all_that_is_freed_stays_as_it_is_and_is_reclaimed_without_an_act() -> None:
     """W23; a commit of the same specs rolls nothing."""
 
     async def body(sim: Simulation) -> None:
@@ -70,7 +70,7 @@ def test_what_runs_when_its_key_is_freed_is_finished_and_leaves_no_record() -> N
     simulated(body)
 
 
-def test_what_is_taken_back_while_it_is_made_is_not_made_twice() -> None:
+def test_what_is_reclaimed_while_it_is_made_is_not_made_twice() -> None:
     async def body(sim: Simulation) -> None:
         await sim.apply(managers(1))
         await sim.converged(60)
@@ -157,7 +157,7 @@ def test_a_workload_is_not_forgotten_while_the_swarm_of_freed_managers_is_silent
     simulated(body)
 
 
-def test_containers_of_a_freed_workload_run_on_and_are_taken_back() -> None:
+def test_containers_of_a_freed_workload_run_on_and_are_reclaimed() -> None:
     async def main() -> None:
         sim = simulation(seed=1)
         for name in ("e1", "e2"):

@@ -173,7 +173,7 @@ async def test_a_forgotten_restore_on_a_plain_engine_is_found_by_its_container(s
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", ["mended", "given up"])
+@pytest.mark.parametrize("end", ["fixed", "given up"])
 def test_a_group_keeps_the_old_copy_while_the_service_crashes_on_the_new_one(end):
     async def test(shop):
         home, _ = await shop.open()
@@ -189,8 +189,8 @@ def test_a_group_keeps_the_old_copy_while_the_service_crashes_on_the_new_one(end
         assert home.id in shop.copies()
         held = (await shop.problems(0))["Held"]
         assert (held.attention, f"rm {VOLUME} --node {home.id}" in held.error) == (Attention.NEEDS_YOU, True)
-        if end == "mended":
-            shop.db["environment"] = {"MENDED": "1"}
+        if end == "fixed":
+            shop.db["environment"] = {"FIXED": "1"}
             await shop.send()
             await shop.sim.clock.sleep(TRIAL_S - 10)
             assert home.id in shop.copies()

@@ -172,7 +172,7 @@ async def test_free_and_apply_create_the_swarm_again_if_the_host_is_gone(site: S
 
 
 @simulated
-async def test_groups_freed_by_mistake_are_taken_back_at_their_home(site: Site) -> None:
+async def test_groups_freed_by_mistake_are_reclaimed_at_their_home(site: Site) -> None:
     await swarm_on_a(site)
     acts = site.world.acts.copy()
     await site.lead("b")

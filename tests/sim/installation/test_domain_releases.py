@@ -92,7 +92,9 @@ def test_an_unchanged_service_is_not_watched(site: Site, capsys: pytest.CaptureF
 
 @pytest.mark.parametrize(("replicas", "keys"), [(1, {}), (3, CHECKED)])
 @pytest.mark.parametrize(("version", "cause"), [("crash8", "exit"), ("crash11", "exit"), ("deaf", "HTTP 502")])
-def test_a_bad_release_is_taken_back(site: Site, version: str, cause: str, replicas: int, keys: dict[str, Any]) -> None:
+def test_a_bad_release_is_rolled_back(
+    site: Site, version: str, cause: str, replicas: int, keys: dict[str, Any]
+) -> None:
     keys = {**keys, "deploy": {"replicas": replicas}}
     site.release("1", others={"db": DATABASE}, **keys)
     failure = site.failure(version, others={"db": DATABASE}, **keys)

@@ -26,7 +26,7 @@ async def told_after(site: ServedSite, seconds: float) -> list[str]:
         (replace(CURRENT, settings="edited"), "ServerDiffers", "other settings"),
     ],
 )
-def test_a_lasting_difference_is_one_alert_until_it_is_mended(reply, reason, words):
+def test_a_lasting_difference_is_one_alert_until_it_is_fixed(reply, reason, words):
     async def body(site: ServedSite) -> None:
         await site.core.installation.servers.expect(EXPECTED)
         site.replies[B] = reply

@@ -1,4 +1,4 @@
-"""An install refuses taken ports and Docker's unfit settings before it changes anything."""
+"""An install refuses taken ports and Docker's unsupported settings before it changes anything."""
 
 from dataclasses import replace
 

@@ -111,7 +111,7 @@ def test_a_mistyped_address_gets_a_warning_and_can_be_corrected():
     served(body)
 
 
-def test_a_restored_store_loses_no_working_secret_and_is_mended():
+def test_a_restored_store_loses_no_working_secret_and_is_fixed():
     async def body(site: ServedSite) -> None:
         await site.deliver("first")
         older = await site.disk.get(REPOSITORY_ACCESS_PATH + REPOSITORY.name)

@@ -1,4 +1,4 @@
-"""Everything taken back from the clusters of the settings, when no controller runs."""
+"""Everything removed from the clusters of the settings, when no controller runs."""
 
 import pytest
 

@@ -279,7 +279,7 @@ def scheduled(test: Callable[[Database], Awaitable[None]]) -> Callable[[], None]
 
 
 @scheduled
-async def test_a_finding_is_a_problem_until_a_checkup_sees_it_mended(shop):
+async def test_a_finding_is_a_problem_until_a_checkup_sees_it_fixed(shop):
     node, other = shop.workers
     condition(shop, node).blocks_data, condition(shop, other).ipvs = True, "missing"
     (problem,) = (await shop.problems(330)).values()

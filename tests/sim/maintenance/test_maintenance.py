@@ -321,7 +321,7 @@ def test_a_forced_round_still_moves_the_other_services_first() -> None:
     maintained(test)
 
 
-def test_a_broken_overlay_stops_the_round_until_a_user_goes_past_it() -> None:
+def test_a_broken_overlay_stops_the_round_until_a_user_overrides_it() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.sim.world.probes.hosts[B].blocks_data = True
         await fleet.start(Work("true"), nodes=(B, C))

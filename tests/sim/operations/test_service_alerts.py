@@ -282,7 +282,7 @@ def test_usual_exits_wake_nobody(times: int, code: int, events: int) -> None:
     simulated(body)
 
 
-def test_a_mended_error_does_not_return_when_a_node_reboots() -> None:
+def test_a_fixed_error_does_not_return_when_a_node_reboots() -> None:
     async def body(site: Site) -> None:
         async with site.sim.running() as core:
             await site.sim.apply(workload("shop_web", 1) | {"Constraints": ["node.role==worker"]})

@@ -92,7 +92,7 @@ def test_a_workload_that_can_not_be_read_is_deleted() -> None:
 
 @pytest.mark.parametrize("name", ["workers", "managers"])
 def test_a_group_that_can_not_be_read_keeps_its_machines(name: str) -> None:
-    """Nobody removes or replaces them, and the mended spec finds them to be its own."""
+    """Nobody removes or replaces them, and the fixed spec finds them to be its own."""
 
     async def main() -> None:
         sim = await settled()

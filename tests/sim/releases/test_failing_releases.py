@@ -69,7 +69,7 @@ def test_five_tries_take_away_no_more_than_one_may(release: Mapping[str, object]
             assert [(told.effect, told.count) for told in back.effects] == [("keep", 5)]
             await sim.converged(60)
             assert running_tasks(sim) == before
-            await sim.apply({**GOOD, "Image": "web:1", "Labels": {"mended": "yes"}})
+            await sim.apply({**GOOD, "Image": "web:1", "Labels": {"fixed": "yes"}})
             least = await fewest(sim, 60)
             await sim.converged(60)
             assert least >= 4
@@ -105,7 +105,7 @@ def test_whatever_becomes_of_a_failed_release_its_next_try_takes_no_more_away(
                 await sim.apply({**good, "Image": image, "Labels": {"try": str(attempt)}})
                 least = min(least, await fewest(sim, 20))
             assert least >= 2
-            await sim.apply({**good, "Labels": {"mended": "yes"}})
+            await sim.apply({**good, "Labels": {"fixed": "yes"}})
             await sim.converged(120)
             assert served(sim) == {"web:1": 3}
 

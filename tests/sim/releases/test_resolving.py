@@ -144,11 +144,11 @@ def test_w42_what_ends_in_a_roll_to_it_that_proves_nothing_is_made_of_the_very_i
             await farm.clock.sleep(30)
             assert sum(c.shown.image in (TAG, before) for _, c in farm.containers()) == 6
         assert images(farm) == {before, "sha256:new"}
-        built_anew(farm, "sha256:mended")
+        built_anew(farm, "sha256:fixed")
         await asked_again(farm.sim, 8)
         await farm.clock.sleep(60)
         await farm.sim.converged(60)
-        assert images(farm) == {"sha256:mended"}
+        assert images(farm) == {"sha256:fixed"}
 
     farmed(body, engines=2)
 
@@ -167,11 +167,11 @@ def test_what_skep_paused_is_looked_at_again_when_it_is_resumed() -> None:
                 host.end(container)
         await farm.clock.sleep(60)
         assert old in images(farm), "what ends is made as it was"
-        built_anew(farm, "sha256:mended")
+        built_anew(farm, "sha256:fixed")
         await farm.sim.core.commands.resume(WEB, Caller("ann"))
         await farm.clock.sleep(60)
         await farm.sim.converged(300)
-        assert images(farm) == {"sha256:mended"}
+        assert images(farm) == {"sha256:fixed"}
 
     farmed(body, engines=2)
 

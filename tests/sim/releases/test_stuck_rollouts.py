@@ -161,7 +161,7 @@ def test_w30_an_old_one_that_ends_again_and_again_backs_off_and_fails_no_roll() 
 
 
 @pytest.mark.parametrize("way", [Behaviour(exits_after_s=0.5), Behaviour(health="unhealthy", health_after_s=2.0)])
-def test_the_mend_of_a_workload_that_serves_no_more_is_rolled_out_at_once(way: Behaviour) -> None:
+def test_the_fix_of_a_workload_that_serves_no_more_is_rolled_out_at_once(way: Behaviour) -> None:
     async def body(farm: Farm) -> None:
         await farm.up(4)
         farm.world.behaviours["web:1"] = way
@@ -179,7 +179,7 @@ def test_the_mend_of_a_workload_that_serves_no_more_is_rolled_out_at_once(way: B
     farmed(body, engines=2)
 
 
-def test_w46_the_mend_is_rolled_out_at_once_also_where_skep_was_away_for_longer_than_the_deadline() -> None:
+def test_w46_the_fix_is_rolled_out_at_once_after_a_long_absence_of_skep() -> None:
     """Nothing is late then that nobody could watch, and what is broken is not made once more."""
 
     async def main() -> Farm:
@@ -279,7 +279,7 @@ class StuckRoll:
         await life.kill()
 
     async def healed(self) -> None:
-        """Where no old one is left the new spec may be the mend, until its roll is late, which it is no sooner than a
+        """Where no old one is left the new spec may be the fix, until its roll is late, which it is no sooner than a
         minute and its MinReady after skep is back (W46)."""
         left = shares(self.farm).get(self.before, 0)
         async with self.farm.sim.running():

@@ -104,7 +104,7 @@ def test_w54_who_waits_for_what_a_swarm_can_t_do_is_told_at_once_for_no_time_hea
     run(main)
 
 
-def test_w54_what_others_changed_of_a_failed_job_is_mended_and_nothing_is_run_for_it() -> None:
+def test_w54_drift_of_a_failed_job_is_fixed_without_a_run() -> None:
     async def main() -> None:
         sim = simulation(seed=1)
         async with sim.running():

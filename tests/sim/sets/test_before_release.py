@@ -137,7 +137,7 @@ def test_a_long_backup_is_no_failure_of_the_deploy() -> None:
 
 
 @with_application
-async def test_the_flag_goes_past_a_backup_that_is_under_way(app: Application) -> None:
+async def test_the_flag_skips_a_backup_that_is_under_way(app: Application) -> None:
     await opened(app)
     await app.send()
     await app.reach("dump")
@@ -207,7 +207,7 @@ async def test_a_crash_after_each_write_leaves_exactly_one_set(app: Application)
 
 
 @with_application
-async def test_the_set_from_before_a_failed_release_outlasts_its_mends(app: Application) -> None:
+async def test_the_set_from_before_a_failed_release_outlasts_its_fixes(app: Application) -> None:
     await opened(app)
     app.web["image"] = "missing:1"
     await app.send()

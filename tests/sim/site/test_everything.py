@@ -49,7 +49,7 @@ def test_a_healthy_site_never_needs_anybody() -> None:
 
 
 class Mischief:
-    """A user's commands, and faults that last until `mend`."""
+    """A user's commands, and faults that last until `fix`."""
 
     def __init__(self, site: Installation, random: Random) -> None:
         self.site, self.random, self.saved = site, random, dict[str, bytes]()
@@ -121,7 +121,7 @@ class Mischief:
     async def tidy_up(self) -> None:
         """End the faults, and follow the advice of the problems."""
         site = self.site
-        self.mend()
+        self.fix()
         await site.clock.sleep(JOB_S)
         with suppress(SkepError):
             await site.cancel(force=True)
@@ -135,7 +135,7 @@ class Mischief:
         if damaged - {VOLUME}:
             await site.transfer_wiki(StackTransferKind.RESTORE)
 
-    def mend(self) -> None:
+    def fix(self) -> None:
         site, repository = self.site, self.site.restic.repository
         site.sim.world.calm()
         site.disk.free_bytes = float("inf")
@@ -183,7 +183,7 @@ def test_all_work_happens_or_is_told_and_no_row_is_lost(seed: int) -> None:
                 print("refused:", error)
             await site.clock.sleep(random.uniform(0, 30))
             if random.random() < 0.3:
-                mischief.mend()
+                mischief.fix()
                 print(f"{site.clock.monotonic_s():.0f} s: fault", await mischief.strike())
             await site.clock.sleep(random.uniform(0, 50))
         if is_tidied := seed % 2 == 0:  # otherwise the last fault stays
@@ -196,7 +196,7 @@ def test_all_work_happens_or_is_told_and_no_row_is_lost(seed: int) -> None:
         if not any(alert.reason == "StoreNotWritable" or alert.kind == "cluster" for alert in told):
             assert await undone(site) <= {alert.name for alert in told}
             assert not [run for run in (await site.core.runs.history("web")).runs if run.state.is_active]
-        mischief.mend()
+        mischief.fix()
         assert (site.lost_rows(), len(site.rows) > 10) == (set(), True)
 
     installed(body, seed)

@@ -394,7 +394,7 @@ async def test_a_failed_rollback_is_not_rolled_back(it: Shop) -> None:
 
 
 @scenario
-async def test_deploying_again_takes_back_the_services_of_another_tool(it: Shop) -> None:
+async def test_deploying_again_reclaims_the_services_of_another_tool(it: Shop) -> None:
     await it.deploy(service("db"), service("web"), rollback_on_failure=True)
     for live in it.swarm.services.listed():
         it.swarm.services.update(live.name, live.version, service(live.name.removeprefix("shop_"), "web:2").body)

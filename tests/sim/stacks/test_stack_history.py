@@ -140,7 +140,7 @@ def test_the_deploy_of_another_tool_can_be_undone_and_restored(command: str) -> 
 
 
 @simulated
-async def test_a_rollback_skips_a_deploy_that_was_taken_back_unchanged(p: Project) -> None:
+async def test_a_rollback_skips_a_deploy_that_was_rolled_back_unchanged(p: Project) -> None:
     p.sim.world.registry["web:2"] = "sha256:b"
     await release_with_docker(p)
     assert (await p.deploy(resolve_image="changed")).totals.restarts == 0

@@ -65,7 +65,7 @@ class LeaderWatch:
         self._missed_s = -math.inf if is_reached else time.monotonic()
 
     def is_cut_off(self) -> bool:
-        """Whether the leader keeps renewing its lease while no attempt reaches it. No hand-over will mend that."""
+        """Whether the leader keeps renewing its lease while no attempt reaches it. No hand-over will fix that."""
         view = self._refresh()
         now_s = time.monotonic()
         is_alive = bool(view.leader) and now_s - self._renewed_s < RENEWED_S

@@ -256,10 +256,10 @@ class ClusterVolumes:
         transfer = stored.transfer
         records = self.pins.transfers
         damaged = [document for document in records.open(transfer.cluster) if document.damage]
-        if stored.outcome:  # a transfer that has failed mends nothing
+        if stored.outcome:  # a transfer that has failed fixes nothing
             return damaged
         others = (document for document in damaged if document.volume not in transfer.volumes)
-        # `of` hides the damage that another active transfer may mend.
+        # `of` hides the damage that another active transfer may fix.
         return [document for document in others if records.of(document.cluster, document.volume).damage]
 
     def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[VolumeUser]:

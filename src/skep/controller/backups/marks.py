@@ -1,4 +1,4 @@
-"""Keeps the facts about partial copies in the cluster, where a restore of skep's state cannot take them back.
+"""Keeps the facts about partial copies in the cluster, where a restore of skep's state cannot undo them.
 
 They are *marks*: node labels that say whether the node's copy of a volume is whole. `planner/backups/marks.py` decides.
 """

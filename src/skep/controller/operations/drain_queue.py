@@ -47,10 +47,10 @@ from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store
 from skep.system.logs import log
 
-MARK = "draining/"
+DRAINING_PATH = "draining/"
 """Store prefix for the clusters with unfinished drains."""
 
-LABEL_MARK = "drained/"
+DRAINED_PATH = "drained/"
 """Store prefix for the clusters in which a node has a drain label."""
 
 LABEL_RESYNC_S = 30.0
@@ -118,12 +118,14 @@ class DrainQueue:
 
     async def begin(self) -> None:
         """Read which clusters have work left. Call this before the first reconcile, which must yield to drains."""
-        self._marks = [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
+        self._stored_keys = [
+            stored.key for prefix in (DRAINING_PATH, DRAINED_PATH) for stored in await self._store.list(prefix)
+        ]
 
     async def run(self) -> None:
-        for mark in self._marks:
-            cluster = mark.partition("/")[2]
-            if mark.startswith(MARK):
+        for key in self._stored_keys:
+            cluster = key.partition("/")[2]
+            if key.startswith(DRAINING_PATH):
                 self._start_worker(cluster)
             else:
                 self._label_watches.start(cluster, cluster)
@@ -203,8 +205,8 @@ class DrainQueue:
             is_new = drain_of(node) != drain
             if is_new and not drain.force:
                 refuse_harm(node, _unaccepted(effects, drain))
-            await self._mark(cluster)
-            await self._store.put(LABEL_MARK + cluster, b"{}", term=self._observations.records().term)
+            await self._store_draining(cluster)
+            await self._store.put(DRAINED_PATH + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)
             self._label_watches.start(cluster, cluster)
             self._failures.pop(node.id, None)
@@ -261,7 +263,7 @@ class DrainQueue:
         return LABEL_RESYNC_S if await self._sweep_labels(cluster) else None
 
     async def _sweep_labels(self, cluster: str) -> bool:
-        """Remove the stale labels, and return whether any label remains. If none does, clear the cluster's mark."""
+        """Remove the stale labels, and return whether any label remains. If none does, delete the store key."""
         steps = self._steps(cluster)
         async with self._locks[cluster]:
             nodes = await (await steps.manager()).nodes() if cluster in self._clusters.existing_names() else ()
@@ -272,7 +274,7 @@ class DrainQueue:
                 self._failures.pop(node.id, None)
             if any(map(drain_of, nodes)):
                 return True
-            await self._store.delete(LABEL_MARK + cluster, term=self._observations.records().term)
+            await self._store.delete(DRAINED_PATH + cluster, term=self._observations.records().term)
             return False
 
     # --- The worker of a cluster
@@ -294,7 +296,7 @@ class DrainQueue:
         return RETRY_S
 
     async def _next(self, cluster: str) -> "_Attempt | None":
-        """Return the next drain. If there is none, clear the cluster's mark."""
+        """Return the next drain. If there is none, delete the cluster's store key."""
         async with self._locks[cluster]:
             queued = await self._queued(cluster) if cluster in self._clusters.existing_names() else []
             if queued:
@@ -302,7 +304,7 @@ class DrainQueue:
                 steps = NodeDrain(self._clusters, cluster, self._clock, self._rng, drain.accepted)
                 self._current[cluster] = _Attempt(node, drain, steps, self._clock, self._locks[cluster])
                 return self._current[cluster]
-            await self._store.delete(MARK + cluster, term=self._observations.records().term)
+            await self._store.delete(DRAINING_PATH + cluster, term=self._observations.records().term)
             self._observations.drains().requested.discard(cluster)
             self._current.pop(cluster, None)
             return None
@@ -331,7 +333,7 @@ class DrainQueue:
             if cluster in self._observations.drains().maintained:
                 await attempt.give_way(partial(self._maintenance, cluster, attempt.node), scope.drain_wait_s)
             obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
-            await self._mark(cluster)
+            await self._store_draining(cluster)
             if obstacle:
                 await self._cancel(cluster, attempt, obstacle)
             else:
@@ -360,9 +362,9 @@ class DrainQueue:
         await attempt.record_done()
         await self._announce(cluster, attempt.node, "Drained", text)
 
-    async def _mark(self, cluster: str) -> None:
-        """Store the cluster's mark. Raises StaleTermError if another controller has taken over."""
-        await self._store.put(MARK + cluster, b"{}", term=self._observations.records().term)
+    async def _store_draining(self, cluster: str) -> None:
+        """Store that the cluster has a drain. Raises StaleTermError if another controller has taken over."""
+        await self._store.put(DRAINING_PATH + cluster, b"{}", term=self._observations.records().term)
 
     def _steps(self, cluster: str) -> NodeDrain:
         return NodeDrain(self._clusters, cluster, self._clock, self._rng)

@@ -131,7 +131,7 @@ class TransferRecords:
     def of(self, cluster: str, volume: str) -> TransferRecord:
         """The record of a volume, including an active transfer of it that is stored with another volume.
 
-        While a transfer of the volume is active, the record hides its damage, because the transfer may mend that.
+        While a transfer of the volume is active, the record hides its damage, because the transfer may fix that.
         """
         document = self.document(cluster, volume)
         joined = [other for other in self._active(cluster) if volume in other.volumes and other.volume != volume]

@@ -139,7 +139,7 @@ class ServicePreview:
         )
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
         before = _options_of(own_spec)
-        note = _note(live, spec, change, before, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
+        note = _note(live, spec, change, before, is_reclaimed=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
         shown = without_router(change.fields, spec.name, before, origin_of(spec).options)
         changed = [*(_redacted(one, hidden) for one in shown), *_changes_of_runs(earlier, spec)]
@@ -354,7 +354,7 @@ def _note(
     change: ServiceChange,
     before: ServiceOptions,
     *,
-    is_taken_back: bool,
+    is_reclaimed: bool,
     is_pinned: bool,
 ) -> str:
     """Explain the consequences of a service's change that its fields do not show."""
@@ -364,7 +364,7 @@ def _note(
     has_new_networks = any(one.field == "Networks" for one in change.fields)
     notes = {
         "its first domain changes its networks": has_first_domain and has_new_networks,
-        "last deployed outside skep": is_taken_back,
+        "last deployed outside skep": is_reclaimed,
         _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
         "a new mode removes the service and creates it again": change.recreates,
         "the job runs again": is_one_shot and change.restarts,

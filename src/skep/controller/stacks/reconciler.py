@@ -461,7 +461,7 @@ class StackReconciler:
     ) -> None:
         """Store a new generation of the service's workload, even if it is unchanged.
 
-        This retries a failed release, resets its count, and takes it back from another tool.
+        This retries a failed release, resets its count, and reclaims it from another tool.
         """
         spec = wanted_workloads(document.spec, cluster)[service]
         deploy = current_deploy(document)

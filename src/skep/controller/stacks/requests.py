@@ -404,7 +404,7 @@ class StackRequests:
         return bool(await self._at_risk(survey, services, images))
 
     async def failed_release(self, document: SpecDocument) -> Deploy | None:
-        """The release that the stack's next deploy mends, if any."""
+        """The release that the stack's next deploy fixes, if any."""
         owned = (await OwnedWorkloads(self.catalog).of(document.key.name)).values()
         reached = max((workload.owner.generation for workload in owned if workload.owner), default=0)
         running = [workload for workload in owned if not (workload.stopped or workload.removed)]

@@ -58,7 +58,7 @@ def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -
     flaws = ("DataLeftBehind", FREQUENT_CRASHES)
     conditions = view.conditions if view else ()
     flaw = next((condition.message for condition in conditions if condition.reason in flaws), "")
-    if flaw and status.state in UP:  # only in the view: no deploy can mend this, so none waits for it
+    if flaw and status.state in UP:  # only in the view: no deploy can fix this, so none waits for it
         status = ServiceStatus(ServiceState.DEGRADED, flaw)
     if view is None:
         health = "unknown"

@@ -117,12 +117,12 @@ def _news(message: Message) -> str:
         return "Test from skep"
     events = _worst_first(message.events)
     worst = [event for event in events if event.reason == events[0].reason]
-    sequel = ", then deployed" if all(_is_mended(event, events) for event in worst) else ""
+    sequel = ", then deployed" if all(_is_fixed(event, events) for event in worst) else ""
     return inert(_headline(worst) + sequel)
 
 
-def _is_mended(event: Notice, events: Sequence[Notice]) -> bool:
-    """Whether a failed deploy's object has had a successful one since. A deploy mends no run."""
+def _is_fixed(event: Notice, events: Sequence[Notice]) -> bool:
+    """Whether a failed deploy's object has had a successful one since. A deploy fixes no run."""
     newest = max((other for other in events if other.key == event.key), key=lambda other: other.at_s)
     return has_failed(event) and event.reason not in ("RunFailed", "RunMissed") and newest.reason == "Deployed"
 

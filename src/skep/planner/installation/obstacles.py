@@ -63,8 +63,8 @@ def _service_claims(survey: InstallationSurvey, spec: WorkloadSpec) -> Iterator[
         elif spec.mode == "global":
             yield from (Claim(port, (host.address,), spec.name) for host in hosts if _fits(survey, spec, host))
         elif is_new and spec.count:
-            unfit = [host.address for host in survey.listed if _fits(survey, spec, host) is False]
-            yield Claim(port, tuple(address for address in survey.wanted.listed if address not in unfit), spec.name)
+            excluded = [host.address for host in survey.listed if _fits(survey, spec, host) is False]
+            yield Claim(port, tuple(address for address in survey.wanted.listed if address not in excluded), spec.name)
 
 
 def _fits(survey: InstallationSurvey, spec: WorkloadSpec, host: HostState) -> bool | None:

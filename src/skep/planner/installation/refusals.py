@@ -1,6 +1,6 @@
 """Finds the reasons why `skep install` must change nothing, and words each with its remedy.
 
-The main ones are a second Swarm, a second or empty store, an old copy of the folder, and an unfit host.
+The main ones are a second Swarm, a second or empty store, an old copy of the folder, and an unsupported host.
 """
 
 import re
@@ -20,11 +20,11 @@ def refusals(survey: InstallationSurvey) -> list[str]:
         return ["no host answers:", *skipped_lines(survey)]
     if survey.consent.restore and not survey.rebuilds and (survey.misplaced or not survey.is_own):
         return [running_site_refusal(survey)]
-    unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
+    unsupported = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
     # Each of these checks relies on the ones before it, so only the first that refuses is shown.
     deeper = [*foreign_servers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
     return [
-        *unfit,
+        *unsupported,
         *_old_folder_or_program(survey),
         *deeper,
         *_succession(survey),

@@ -65,10 +65,10 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
-        is_mended = any(_makes_up_for(success, transfer) for success in passed)
+        is_fixed = any(_makes_up_for(success, transfer) for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
-        elif transfer.state is TransferState.FAILED and not is_mended:
+        elif transfer.state is TransferState.FAILED and not is_fixed:
             found.append(transfer)
     return found
 

@@ -567,7 +567,7 @@ def _shrunk_dump(stored: StoredStackTransfer, volume: str, last: StackPartView |
 def _after_failure(
     stored: StoredStackTransfer, step: StoredStep, failure: JobFailure, facts: StackTransferFacts
 ) -> Decision:
-    """Repeat a step whose job has failed for a reason that can be mended. Otherwise fail the transfer."""
+    """Repeat a step whose job has failed for a reason that can be fixed. Otherwise fail the transfer."""
     cause = failure.cause
     retry = replace(step, state="waiting", tries=step.tries + 1)
     has_written = bool(stored.saved_dumps) or stored.has_begun(StackStep.INIT, StackStep.VOLUMES)

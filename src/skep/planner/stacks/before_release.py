@@ -106,7 +106,7 @@ def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str],
 
 
 def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: bool) -> Deploy | None:
-    """The release that the next deploy mends, with the set from before it. None if that deploy needs its own set.
+    """The release that the next deploy fixes, with the set from before it. None if that deploy needs its own set.
 
     reached: the last generation that has changed a service. Later ones were only held.
     is_rolling: a service is still in its rollout, for which a backup would wait.

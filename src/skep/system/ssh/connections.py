@@ -357,7 +357,7 @@ class Ssh:
 
         `command` is the OpenSSH client with any extra options. `fence` is called before each script, and raises if this
         server may no longer act. `keys` are used for the targets that name a machine, and for no others.
-        `is_installed`: `skep install` has set up the logins, and so mends them.
+        `is_installed`: `skep install` has set up the logins, and so fixes them.
         """
         self._command = tuple(command)
         self._fence = fence

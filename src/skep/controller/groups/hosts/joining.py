@@ -71,7 +71,7 @@ class Joining:
         await self._take(await self._node(facts), facts)
 
     async def _checked(self, host: HostSpec) -> HostFacts:
-        """Return the host's recent facts. Raises RejectedError if the login fails or the host is unfit."""
+        """Return the host's recent facts. Raises RejectedError if the login fails or the host is unsupported."""
         facts = await self._parts.logins.facts(self._group.plugin, host.endpoint)
         if faults := list(host_faults(host, facts)):
             raise RejectedError("; ".join(faults))

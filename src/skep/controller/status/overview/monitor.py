@@ -228,7 +228,7 @@ class Monitor:
             groups = (known for known in self._groups.values() if known.view.cluster == cluster)
             return all(known.seen for known in groups) and all(key.kind is not Kind.GROUP for key in self._unseen)
         if f"{id}/Halted" in self._problems:
-            return False  # a stop for a backup mends nothing
+            return False  # a stop for a backup fixes nothing
         main = self._problems.get(f"{kind}/{name}")
         is_unseen = kind in tuple(Kind) and Key(Kind(kind), name) in self._unseen
         return not is_unseen and not (main and main.reason in ("Pending", "LookFailed"))

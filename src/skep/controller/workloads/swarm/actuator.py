@@ -663,8 +663,8 @@ class ServiceActuator:
             return
         await advance(Phase.BEGUN)
         is_stalled = service_undo.is_stalled(found, tasks)
-        is_unfit = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
-        needs_undo = is_unfit and UNDONE_LABEL not in found.labels
+        is_broken = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
+        needs_undo = is_broken and UNDONE_LABEL not in found.labels
         before = await self._undo_target(engine, found, tasks) if needs_undo else None
         if before:
             explained = await self._explained(engine, tasks)

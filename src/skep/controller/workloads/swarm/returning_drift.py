@@ -20,12 +20,12 @@ _SHOWN = ("Replicas", "Image", "Labels.", "Resources.", "Placement.", "RestartPo
 
 @dataclass(slots=True)
 class _Repairs:
-    """The recent repairs of one generation. `is_mended`: the service has matched its spec since the last one."""
+    """The recent repairs of one generation. `is_fixed`: the service has matched its spec since the last one."""
 
     generation: int
     times_s: dict[str, list[float]] = field(default_factory=dict)
     last: dict[str, FieldView] = field(default_factory=dict)
-    is_mended: bool = True
+    is_fixed: bool = True
 
 
 class ReturningDrift:
@@ -39,19 +39,19 @@ class ReturningDrift:
         if key not in self._repairs or self._repairs[key].generation != generation:
             self._repairs[key] = _Repairs(generation)
         repairs = self._repairs[key]
-        if not repairs.is_mended:
+        if not repairs.is_fixed:
             return
         for change in fields:
             repairs.times_s[change.field] = [*repairs.times_s.get(change.field, ()), now_s][-REPAIRS:]
             repairs.last[change.field] = change
-        repairs.is_mended = False
+        repairs.is_fixed = False
 
     def notice(self, spec: WorkloadSpec, generation: int, now_s: float, *, has_drift: bool) -> tuple[str, str] | None:
         """Note an observation. Returns the reason and message of a condition if some drift keeps returning."""
         repairs = self._repairs.get(spec.key)
         if repairs is None or repairs.generation != generation:
             return None
-        repairs.is_mended = repairs.is_mended or not has_drift
+        repairs.is_fixed = repairs.is_fixed or not has_drift
         recent = {name: [at_s for at_s in all_s if now_s - at_s < WINDOW_S] for name, all_s in repairs.times_s.items()}
         repairs.times_s = {name: times_s for name, times_s in recent.items() if times_s}
         repairs.last = {name: repairs.last[name] for name in repairs.times_s}

@@ -342,7 +342,7 @@ async def _was_removed(
 
 
 def is_taken_over(document: SpecDocument, record: Record) -> bool:
-    """Whether another tool has deployed the service. Any new generation of its workload takes it back."""
+    """Whether another tool has deployed the service. Any new generation of its workload reclaims it."""
     return _with_ownership(record).yielded == document.generation
 
 
