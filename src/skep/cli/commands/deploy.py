@@ -9,7 +9,7 @@ from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import builds_of
 from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
-from skep.cli.install.report import DRY_RUN, begin_plan, reporting
+from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, reporting
 from skep.cli.install.servers import ServerLogins
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
@@ -25,7 +25,6 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import other_stacks, stack_reader
 from skep.installation.wanted import wanted_by
-from skep.model.folder import MARKER_FILE
 from skep.planner.installation.survey import Consent
 
 
@@ -69,8 +68,13 @@ def deploy(
     wanted = wanted_by(folder, settings, __version__, build_id())
     deployer = Deployer(folder, wanted, connected, release, builder, terminal, lock_holder("deploy"))
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
-    with closing(release.logins), interruptible(), reporting(folder, builder, release.domain_lines, verbose=verbose):
-        has_changes = _run(deployer, Consent(overwrite=overwrite), is_dry=dry_run)
+    with (
+        closing(release.logins),
+        interruptible(),
+        reporting(release.domain_lines, verbose=verbose),
+        asking_to_commit(folder, builder, "deploy"),
+    ):
+        has_changes = asyncio.run(deployer.run(Consent(overwrite=overwrite), is_dry=dry_run))
     say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
 
 
@@ -94,17 +98,6 @@ def _options(*, pull: bool, adopt: bool, no_backup: bool, rollback_on_failure: b
         pull=Pull.TOO if pull else Pull.NO,
         builds_again=True,
     )
-
-
-def _run(deployer: Deployer, allowed: Consent, *, is_dry: bool) -> bool:
-    """Run the deploy. If the marker has changed, the user is asked to commit it, also after a failure."""
-    folder = deployer.folder
-    before = folder.marker
-    try:
-        return asyncio.run(deployer.run(allowed, is_dry=is_dry))
-    finally:
-        if folder.marker != before:
-            say(f"Commit {display_path(folder.path / MARKER_FILE)}, which records this deploy.")
 
 
 def _result(release: ApiRelease, *, has_changes: bool) -> str:

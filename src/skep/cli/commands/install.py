@@ -15,7 +15,7 @@ from skep.cli.install.builds import builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.report import DRY_RUN, begin_plan, reporting
+from skep.cli.install.report import DRY_RUN, ask_to_commit, asking_to_commit, begin_plan, reporting
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
@@ -35,7 +35,6 @@ from skep.installation.stack_files import first_install_faults, setup_of, stack_
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.defaults import NEW_DEFAULTS, RebuildImages
 from skep.model.errors import Fault, InvalidError
-from skep.model.folder import MARKER_FILE
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.builds import ServiceBuild
@@ -103,7 +102,8 @@ def install(
     leader = replace(_leader(secrets, settings, stacks, terminal, allowed, program, options), rebuilder=rebuilder)
     builder = _builder(secrets, leader, terminal, read_again, again=build)
     outside = _surroundings(leader, terminal, program, builder)
-    with closing(leader), interruptible(), reporting(folder, builder, leader.domain_lines, verbose=verbose):
+    commit = asking_to_commit(folder, builder, "install", may_rehearse=allowed.restore)
+    with closing(leader), interruptible(), reporting(leader.domain_lines, verbose=verbose), commit:
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
     say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
     _advise_resume(rebuilder)
@@ -222,21 +222,19 @@ def _run_installer(
 ) -> bool:
     """Run the install, and return whether it had work to do.
 
-    If the marker has changed, the user is asked to commit it, also after a failure. A new certificate of the servers
-    is stored only then, so that a refused install leaves the folder alone.
+    A new certificate of the servers is stored only if the marker has changed, also after a failure. So a refused
+    install leaves the folder alone.
     """
     folder = secrets.folder
     before = folder.marker
     try:
         return asyncio.run(Installer(folder, settings, outside, allowed, is_dry=is_dry).run())
     finally:
-        if folder.marker != before:
-            commit = "Unless this is a rehearsal, commit" if allowed.restore else "Commit"
-            if settings.new_certificate:
-                certificates = InstalledCertificates(secrets)
-                certificates.save_server_pair(settings.new_certificate)
-                say(f"{commit} {display_path(certificates.path)}/, which has a new certificate for the servers.")
-            say(f"{commit} {display_path(folder.path / MARKER_FILE)}, which records this install.")
+        if folder.marker != before and settings.new_certificate:
+            certificates = InstalledCertificates(secrets)
+            certificates.save_server_pair(settings.new_certificate)
+            files = f"{display_path(certificates.path)}/, which has a new certificate for the servers"
+            ask_to_commit(files, may_rehearse=allowed.restore)
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[FolderStack], allowed: Consent) -> Handover:

@@ -1,7 +1,6 @@
 """Tells the leader of the folder's builds, which it then copies to every node and keeps, and asks which run."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from http import HTTPStatus
 
 from skep.cli.api_requests import quoted
@@ -9,13 +8,10 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
-from skep.installation.builds.builder import FolderBuilder
-from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.builds.origins import Source
-from skep.installation.folder import Folder, display_path
+from skep.installation.folder import Folder
 from skep.model.build_views import BuildState
 from skep.model.builds import is_build, readable
-from skep.model.folder import BUILDS_FILE
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.specs.compose.folder import FolderStack
 
@@ -23,16 +19,6 @@ from skep.specs.compose.folder import FolderStack
 def builds_of(stacks: Sequence[FolderStack]) -> list[ServiceBuild]:
     """The services of these stacks that are built from source."""
     return [build for stack in stacks for build in stack.stack.builds]
-
-
-@contextmanager
-def asking_to_commit(folder: Folder, builder: FolderBuilder | RebuildBuilder) -> Iterator[None]:
-    """Ask the user to commit the record if the block changes it, also after a failure."""
-    try:
-        yield
-    finally:
-        if builder.has_recorded:
-            say(f"Commit {display_path(folder.path / BUILDS_FILE)}, which names the new builds.")
 
 
 def announce_or_warn(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:

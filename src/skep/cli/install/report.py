@@ -7,15 +7,15 @@ from skep.cli.board import brief_progress
 from skep.cli.client import Client
 from skep.cli.domain_lines import domain_lines
 from skep.cli.errors import CommandError
-from skep.cli.install.builds import asking_to_commit
 from skep.cli.install.source import line_end_warning
 from skep.cli.output import flush, plain, say
 from skep.cli.url_wait import after_certificate_orders, probed_views
 from skep.cli.wait import open_progress
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder
-from skep.installation.folder import Folder
+from skep.installation.folder import Folder, display_path
 from skep.model.errors import Fault, SkepError
+from skep.model.folder import BUILDS_FILE, MARKER_FILE
 
 DRY_RUN = "Dry run: nothing was changed."
 
@@ -40,12 +40,30 @@ def probed_domain_lines(client: Client, stacks: Collection[str] = ()) -> list[st
 
 
 @contextmanager
-def reporting(
-    folder: Folder, builder: FolderBuilder | RebuildBuilder, last_lines: Callable[[], Sequence[str]], *, verbose: bool
-) -> Iterator[None]:
-    """Show the block's progress. Then ask to commit any new builds, and print the `last_lines`."""
-    with brief_progress(verbose=verbose), _ending_with(last_lines), asking_to_commit(folder, builder):
+def reporting(last_lines: Callable[[], Sequence[str]], *, verbose: bool) -> Iterator[None]:
+    """Show the block's progress, and then print the `last_lines`."""
+    with brief_progress(verbose=verbose), _ending_with(last_lines):
         yield
+
+
+@contextmanager
+def asking_to_commit(
+    folder: Folder, builder: FolderBuilder | RebuildBuilder, command: str, *, may_rehearse: bool = False
+) -> Iterator[None]:
+    """Ask the user to commit the records that the block changes, also after a failure."""
+    before = folder.marker
+    try:
+        yield
+    finally:
+        changes = {MARKER_FILE: folder.marker != before, BUILDS_FILE: builder.has_recorded}
+        if files := [display_path(folder.path / file) for file, has_changed in changes.items() if has_changed]:
+            verb = "records" if len(files) == 1 else "record"
+            ask_to_commit(f"{' and '.join(files)}, which {verb} this {command}", may_rehearse=may_rehearse)
+
+
+def ask_to_commit(files: str, *, may_rehearse: bool) -> None:
+    """Ask the user to commit these files. Those of a rehearsal would replace the real site's."""
+    say(f"Unless this is a rehearsal, commit {files}." if may_rehearse else f"Commit {files}.")
 
 
 @contextmanager
