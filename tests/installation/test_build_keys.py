@@ -51,9 +51,9 @@ def test_the_stored_format_gives_the_image_without_a_context(secrets: Secrets) -
     assert json.loads(encode_records(decode_records(STORED.encode()))) == json.loads(STORED)
 
 
-def test_a_first_plan_shows_no_placeholder_for_the_tag(secrets: Secrets) -> None:
+def test_a_plan_has_no_note_about_a_first_build(secrets: Secrets) -> None:
     [build] = read(secrets).stack.builds
-    assert plan_note(Spread("prod"), build.image) == "no node has build shop/web yet"
+    assert plan_note(Spread("prod"), build.image) == ""
 
 
 @pytest.mark.parametrize("keys", [".", "{args: 5, unknown: [1]}", "[]"])

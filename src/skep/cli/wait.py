@@ -46,7 +46,10 @@ Revision = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class ProgressLine:
-    """The progress of one object. `ready` is a count such as `2/3`, and `word` is its state."""
+    """The progress of one object. `ready` is a count such as `2/3`, and `word` is its state.
+
+    is_summary: it only repeats that the services above it are ready.
+    """
 
     key: str
     ready: str
@@ -54,6 +57,7 @@ class ProgressLine:
     detail: str
     done: bool = False
     failed: bool = False
+    is_summary: bool = False
 
     @property
     def text(self) -> str:
@@ -106,13 +110,14 @@ class LiveProgress:
 
 
 class BoardProgress:
-    """A row on the board for each object."""
+    """A row on the board for each object. A stack that is simply ready leaves only the rows of its services."""
 
     def __init__(self, board: Board) -> None:
         self._began_s = time.monotonic()
         self._board = board
 
     def show(self, lines: Sequence[ProgressLine]) -> None:
+        lines = [line for line in lines if not line.is_summary]
         width = max((len(line.key) for line in lines), default=0)
         rows = {line.key: plain(line.key).ljust(width + 2) + plain(line.text) for line in lines}
         self._board.show({**rows, STATUS: f"{time.monotonic() - self._began_s:.0f} s"})
@@ -461,6 +466,8 @@ def _with_services(line: ProgressLine, view: View | None) -> list[ProgressLine]:
         is_routine = line.word in {"Pending", "Removing"} and not reconcile_error(view)
         return [replace(line, ready="-", detail="") if is_routine else line]
     services = [_service_line(member) for member in view["members"]]
+    if services and line.done and line.word == "Ready" and not line.detail:
+        return [*services, replace(line, is_summary=True)]
     is_rolling = line.word == "Progressing" and not _is_preparing(view)
     is_repeated = is_rolling or (line.word == "Removing" and (services or line.detail == line.word))
     return [*services, replace(line, detail="") if is_repeated else line]

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, partial
@@ -12,6 +13,7 @@ from skep.installation.secrets import Secrets
 from skep.model.build_record import Records
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
+from skep.model.remarks import Remark
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
 from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder, recorded_builds
@@ -89,6 +91,13 @@ def first_install_faults(stacks: Sequence[FolderStack], *, adopt: bool) -> list[
             found = first_install.faults_on_new_swarm(stack.spec, specs)
         faults += map(stack.stack.locate, found)
     return list(dict.fromkeys(faults))
+
+
+def first_install_remarks(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[Remark]:
+    """The remarks that the server of a new Swarm would make about one of these stacks."""
+    from skep.controller.stacks import first_install  # noqa: PLC0415 - as above
+
+    return list(first_install.remarks_on_new_swarm(stack.spec, [other.spec for other in stacks], time.time()))
 
 
 def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Iterator[Fault]:

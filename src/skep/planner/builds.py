@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.build_views import BuildState, BuildView, KnownBuild
-from skep.model.builds import BUILD_PREFIX, is_build, readable
+from skep.model.builds import BUILD_PREFIX, UNBUILT, is_build, readable
 from skep.model.engine import WANTED_STATES, Node, Service, Task, is_job
 from skep.model.images import repository
 from skep.model.overview import Attention, ProblemView
@@ -211,13 +211,12 @@ def refusal(spread: Spread, build: str) -> str:
 
 
 def plan_note(spread: Spread, build: str) -> str:
-    """The line of a plan about a build that the deploy names, or "" if every node has it."""
-    if not spread.holders(build) and build in spread.saved:
+    """The line of a plan about a build that no node has, or "". A service's first build follows its plan."""
+    if spread.holders(build) or build.endswith(f":{UNBUILT}"):
+        return ""
+    if build in spread.saved:
         return f"{readable(build)} is first loaded from repository {spread.saved[build].repository}"
-    if not spread.holders(build):
-        return f"no node has {readable(build)} yet"
-    lacking = [holding.node.name for holding in spread.for_tasks(build).lacking(build)]
-    return f"{readable(build)} is first copied to {', '.join(lacking)}" if lacking else ""
+    return f"no node has {readable(build)} yet"
 
 
 def problems(spread: Spread, build: str, before: Mapping[str, ProblemView]) -> Iterator[ProblemView]:

@@ -15,6 +15,8 @@ _NO_SPARE = "would leave no spare for the quorum; set Updating.MaxUnavailable to
 _ONLY_ONE = "removing the only manager would destroy the Swarm"
 """The only manager is never removed, even if it is unhealthy (N30)."""
 
+MANAGERS_MAX = 7
+
 
 def majority(members: int) -> int:
     """The quorum for this many managers: 1 of 1, 2 of 3, 3 of 4."""
@@ -90,3 +92,12 @@ def _removal_refusal(census: Census, action: Action, member: Member) -> Note | N
     if len(members) == 1:
         return _waiting(_ONLY_ONE)
     return Note(NoteKind.ROLL_REFUSED, detail=f"removing one of {len(members)} managers {_NO_SPARE}")
+
+
+def count_warnings(managers: int) -> list[str]:
+    """The warning about a poor number of managers, if it is one."""
+    if managers % 2 == 0:
+        return [f"use an odd number of managers: {managers} managers tolerate no more failures than {managers - 1}"]
+    if managers > MANAGERS_MAX:
+        return [f"use at most {MANAGERS_MAX} managers: {managers} make the Swarm slow"]
+    return []

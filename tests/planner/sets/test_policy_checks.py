@@ -127,11 +127,10 @@ def test_a_health_check_may_come_from_the_image() -> None:
 def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
     assert [*map(str, set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0))] == [
         "stack st is backed up to offsite every day at 03:00 UTC, and before each new image. No service stops for it",
-        "each backup holds st_data, st_uploads. From the next backup on, only these are kept: daily 7",
-        "a drill tests the restore every Sunday at 05:00 UTC",
-        "a drill downloads the whole backup. It needs disk space for a second copy of the data, and memory for a "
-        "second st_db",
-        "backups hold the dump of db in place of volume st_data, whose other files, such as settings, are not saved",
+        "each backup holds the dump of db (no other files of st_data, such as settings), st_uploads. From the next "
+        "backup on, only these are kept: daily 7",
+        "a drill tests the restore every Sunday at 05:00 UTC. It downloads the backup, and needs disk space for a "
+        "second copy of the data, and memory for a second st_db",
         "volume st_uploads is read while in use, so a file that changes may be saved half-written. If it holds a "
         "database such as SQLite, its backup may be corrupt although a drill passes: remove `while: running` then",
         "bind mount /srv is not in the stack's backup: it is a path on the node",

@@ -203,7 +203,7 @@ def test_an_install_ends_the_call_for_it_and_reports_an_outage(synced: Team) -> 
     assert (synced.source("needsInstall"), synced.is_up_to_date()) == ([], True)
     synced.git.is_reachable = False
     synced.admin.post("/v1/installation/announce")
-    with pytest.raises(CommandError, match=r"(?s)cannot read the source: .*Connection refused.*held back no step"):
+    with pytest.raises(CommandError, match=r"(?s)cannot read the source: .*Connection refused.*blocked no step"):
         synced.install()
     assert not synced.is_up_to_date()
     synced.git.is_reachable = True

@@ -105,7 +105,7 @@ class ApiLeader:
         stacks = self._plan_stacks(client, is_new=is_new, switches=switches)
         self._told = stacks.lines
         sections = {
-            "Groups": [] if is_new and not client else groups,  # the hosts' lines say that they form a Swarm
+            "Groups": self.machines.plan_new_swarm() if is_new and not client else groups,
             "Repositories": repositories,
             "Defaults": self.switch.plan(stacks, has_source=self.handover.has_stacks) if switches else [],
             "Stacks": stacks.lines,
@@ -127,7 +127,7 @@ class ApiLeader:
         # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
         asked = None if self._rebuild_plan else client
         options = self.options if switches else self._deploy_options()
-        options = replace(options, login_for=self.settings.login_for)
+        options = replace(options, login_for=self.settings.login_for, is_rebuild=bool(self._rebuild_plan))
         return plan_stacks(asked, self.stacks, options, is_new=is_new or bool(self._rebuild_plan))
 
     @property

@@ -6,17 +6,20 @@ from dataclasses import replace
 from typing import Any
 
 from skep.cli.api_requests import quoted
+from skep.cli.board import active_board
 from skep.cli.changes import details
 from skep.cli.client import NOTICE_S, Client
 from skep.cli.errors import CommandError, NoServerError
-from skep.cli.output import INDENT, plain
+from skep.cli.output import INDENT, plain, remark_line, remarks_of
 from skep.cli.polling import poll
 from skep.cli.spec_files import File, post_files
 from skep.cli.tables import View, objects, state_of
 from skep.cli.wait import Goal, goals, judge
 from skep.installation.surroundings import Console
 from skep.model.errors import RefusedError
+from skep.model.remarks import Remark, Severity, as_warnings
 from skep.model.spec import Allocation, GroupSpec, Kind
+from skep.planner.quorum import count_warnings
 from skep.specs import parse
 from skep.specs.canonical import to_json
 
@@ -45,6 +48,7 @@ class Machines:
         self._tell = console.progress
         self._note = console.note
         self._adopt = adopt
+        self._told: Sequence[Remark] = ()
         specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
         self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
 
@@ -88,6 +92,12 @@ class Machines:
         plans = post_files(client, "/v1/plan", {"files": self._files(client, skipped, ()), "adopt": self._adopt})
         return [line for plan in plans if plan["change"] != "unchanged" or plan["actions"] for line in _lines(plan)]
 
+    def plan_new_swarm(self) -> list[str]:
+        """The warnings that the file alone gives, as lines. `apply` does not repeat them."""
+        counts = (len(group.allocation.logical_ids) for group in self._groups if group.id == self._name)
+        self._told = as_warnings(text for count in counts for text in count_warnings(count))
+        return [remark_line(remark) for remark in self._told]
+
     def apply(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> None:
         """Apply the groups, and wait. Raises CommandError unless all hosts but the `skipped` were seen in place."""
 
@@ -99,12 +109,18 @@ class Machines:
         if not staying:  # the notes on an interim list would mislead
             for change in changes:
                 if change["change"] != "unchanged":
-                    for note in change["notes"]:
-                        self._note(change["key"], note)
+                    self._show_remarks(change)
         if faults := self._wait(client, goals(changes), skipped):
             raise CommandError(
-                "\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."])
+                "\n".join([*faults, "The server keeps trying. Fix the cause, and run `skep install` again."])
             )
+
+    def _show_remarks(self, change: View) -> None:
+        """Print the new warnings about an applied group. Only the full progress has its notes too."""
+        for remark in remarks_of(change):
+            is_shown = remark.severity is not Severity.NOTE or not active_board()
+            if is_shown and remark not in self._told:
+                self._note(change["key"], str(remark))
 
     def unready(self, client: Client, skipped: Collection[str]) -> list[str]:
         """The faults of the groups that stay unready. A host may answer this computer, but not its Swarm."""

@@ -42,7 +42,7 @@ _AS_IT_RAN = (
     "The stacks start as they ran at the backup. The next deploy releases the folder's versions, even one that you had "
     "rolled back, so revert that in the folder. To start them on the restored data now, add --images folder."
 )
-_REPEAT = "Fix the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
+_REPEAT = "Fix the cause, and repeat this command. If a backup is the cause, add --at with a time before it."
 
 
 class Rebuilder:

@@ -42,7 +42,7 @@ _PULL = "Warning: this folder's stacks are deployed, even if the branch has newe
 _UNCHECKED = "Warning: `git ls-files` fails in this folder. Check yourself that the branch has each stack's .env"
 _CHECK = f"Push the folder, check [source] in skep.toml, and {_AGAIN}."
 _GOES_ON = (
-    "That has held back no step of this install, and the source keeps trying. Check the git server and the branch. If "
+    "That has blocked no step of this install, and the source keeps trying. Check the git server and the branch. If "
     f"[source] in skep.toml is wrong, correct it, and {_AGAIN}."
 )
 
@@ -180,7 +180,7 @@ class Handover:
         for key in ("url", "branch", "path", "prune"):
             if view[key] != (value := getattr(self.options, key)):
                 change = f"{key} changes from {json.dumps(view[key])} to {json.dumps(value)}"
-                yield f"Warning: {change}. The next sync acts on that, without a further plan"
+                yield f"Warning: {change}. The next sync acts on that, without another plan"
 
     def _warnings(self) -> list[str]:
         """The warnings about a folder that may differ from its branch.
@@ -226,7 +226,7 @@ class Handover:
         if view["paused"]:
             expect(self.setup)
             advice = "Leave it so while the old site runs. " if self.is_new else ""
-            say(f"The source is paused, so its login was not tested. {advice}{RESUME_SOURCE}")
+            say(f"The source is paused, so its credentials were not tested. {advice}{RESUME_SOURCE}")
             return
         if self.has_stacks:
             expect(self.setup)

@@ -186,7 +186,7 @@ class Builds:
         return [Fault(refusal, path) for path, refusal in refusals.items() if refusal]
 
     async def notes(self, spec: Spec) -> list[str]:
-        """The notes of a plan about the builds that some nodes lack."""
+        """The notes of a plan about the builds that no node has."""
         if (spread := await self._spread_for(spec)) is None:
             return []
         notes = (decisions.plan_note(spread, build) for build in sorted({*builds_in(spec).values()}))

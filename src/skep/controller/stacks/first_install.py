@@ -1,19 +1,23 @@
-"""Runs the checks of admission on a folder's stacks without a server, so that a first install can refuse them early."""
+"""Runs the checks of admission on a folder's stacks without a server, for the plan of a first install."""
 
 from collections.abc import Iterator, Sequence
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.admission import stack_faults, swarm_service_faults
+from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.model.domains import PROXY_NETWORK
 from skep.model.engine import ClusterKind, ClusterSnapshot
 from skep.model.errors import Fault
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
-from skep.planner.backups.policy_checks import ClusterFacts, policy_faults
-from skep.planner.sets.policy_checks import set_faults
+from skep.model.volumes import backup_policies, kept_volumes
+from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
+from skep.planner.sets.policy_checks import policy_effects, set_faults, set_notes
 from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import Inventory, declared
-from skep.planner.volumes.checks import pin_faults
+from skep.planner.volumes.checks import pin_faults, unpinned_data
+from skep.planner.volumes.pins import pinned_by
 
 
 def faults_on_any_swarm(spec: StackSpec) -> Iterator[Fault]:
@@ -26,7 +30,29 @@ def faults_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec]) -> Iterato
 
     A missing external object is none, because users can create it only once the Swarm exists.
     """
-    survey = StackSurvey(
+    survey = _survey(spec, folder)
+    yield from stack_faults(survey, adopt=False)
+    yield from _data_faults(survey)
+    routed = [service for service in spec.contents.services if service.options.domains]
+    if routed and not any(("network", PROXY_NETWORK) in declared(stack.contents) for stack in folder):
+        yield Fault(NO_PROXY, domain_path(routed[0]))
+
+
+def remarks_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec], now_s: float) -> Iterator[Remark]:
+    """The server's remarks about the stack's domains, volumes and backups, as far as the `folder` decides them."""
+    survey = _survey(spec, folder)
+    yield from routing_notes(survey)
+    pinned = {volume for workload in survey.workloads for volume in pinned_by(workload)}
+    for workload in survey.workloads:
+        yield from as_notes(unpinned_data(workload, pinned.intersection(kept_volumes(workload))))
+    workloads = [workload for stack in folder for workload in workloads_of(stack, stack.cluster)]
+    yield from policy_notes(backup_policies(survey.workloads), (), workloads, now_s)
+    if effects := policy_effects(spec.name, spec.contents, workloads, {}):
+        yield from set_notes(spec.name, effects, {}, now_s)
+
+
+def _survey(spec: StackSpec, folder: Sequence[StackSpec]) -> StackSurvey:
+    return StackSurvey(
         spec,
         controller="",
         cluster=ClusterSnapshot(spec.cluster, ClusterKind.SWARM, ()),
@@ -40,11 +66,6 @@ def faults_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec]) -> Iterato
         workloads=workloads_of(spec, spec.cluster),
         unreachable="the Swarm does not exist yet",
     )
-    yield from stack_faults(survey, adopt=False)
-    yield from _data_faults(survey)
-    routed = [service for service in spec.contents.services if service.options.domains]
-    if routed and not any(("network", PROXY_NETWORK) in declared(stack.contents) for stack in folder):
-        yield Fault(NO_PROXY, domain_path(routed[0]))
 
 
 def _data_faults(survey: StackSurvey) -> Iterator[Fault]:

@@ -24,7 +24,7 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
     """The remarks about the stack's files, in the order of the plan. `services` are the plans of its services."""
     return [
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
-        *routing_notes(survey, services),
+        *routing_notes(survey),
         *left_network_warnings(survey),
         *rollback_remarks(survey),
         *kept_job_warnings(survey, services),

@@ -1,6 +1,6 @@
 """Compares the routes of a stack with those of all other services of its Swarm, for admission and for the plan."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.survey import StackSurvey
@@ -8,7 +8,6 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
-from skep.model.views import ServicePlanView
 from skep.planner.stacks import domains
 from skep.planner.stacks.clashes import clash_warnings
 from skep.planner.stacks.routes import Reachable, reachable, services_of
@@ -27,21 +26,26 @@ def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
         yield from domains.taken_domains(routed, after, _held_hosts(survey), survey.orphans())
 
 
-def routing_notes(survey: StackSurvey, plans: Sequence[ServicePlanView]) -> list[Remark]:
-    """The plan's notes about clashes and domains. A gap is named only for a service that gets new containers."""
+def routing_notes(survey: StackSurvey) -> list[Remark]:
+    """The plan's notes about clashes and domains. A gap is named by the deploy that brings or changes it."""
     if survey.cluster.kind in CONTAINER_CLUSTERS:
         return []
     services = survey.spec.contents.services
     own = services_of(survey.spec)
     others = other_services(survey)
-    started = {plan.name for plan in plans if plan.restarts or plan.change == "created"}
-    rolls_back = survey.spec.rollback_on_failure
-    gaps = (domains.gap_note(service, rolls_back=rolls_back) for service in services if service.body["Name"] in started)
+    gaps = _gap_notes(survey.spec)
+    before = survey.before
+    known = _gap_notes(stack_of(before.spec)) if before and not (before.removed or before.fault) else []
     return [
         *clash_warnings(own, others),
         *domains.domain_warnings(services, [*own, *others]),
-        *as_notes(filter(None, gaps)),
+        *as_notes(gap for gap in gaps if gap not in known),
     ]
+
+
+def _gap_notes(stack: StackSpec) -> list[str]:
+    notes = (domains.gap_note(service, rolls_back=stack.rollback_on_failure) for service in stack.contents.services)
+    return list(filter(None, notes))
 
 
 def other_services(survey: StackSurvey) -> list[Reachable]:

@@ -20,7 +20,7 @@ from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.dependency_order import graph_of, stopped_for
-from skep.planner.backups.members import Membership, members_of, services_of
+from skep.planner.backups.members import Member, Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
 from skep.planner.backups.stack_volumes import stop_notes
 from skep.planner.explain.object_problems import listing
@@ -174,15 +174,11 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
         yield from as_notes(_backup_notes(stack, effects, now_s))
         if effects.stops:
             yield from as_notes(_stop_notes(stack, effects, sizes))
-        yield from as_notes(_drill_notes(stack, effects, now_s))
+        yield Remark(_drill_note(stack, effects, now_s))
     elif effects.has_builds:
         yield Remark(f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume")
     else:
         yield Remark.warning(f"the backup policy of stack {stack} covers no volume")
-    for member in members:
-        if member.dumped_by:
-            unsaved = "whose other files, such as settings, are not saved"
-            yield Remark(f"backups hold the dump of {member.dumped_by} in place of volume {member.volume}, {unsaved}")
     yield from effects.file_notes
     yield from as_notes(
         f"{outsider.title} is not in the stack's backup: {outsider.reason.text}" for outsider in effects.data.outside
@@ -202,11 +198,18 @@ def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[
     if policy.before_release and not is_release_skipped:
         times.append(f"before each new image{_release_limit(effects)}")
     when = ", and ".join(times) or f"only by `skep stack backup {stack}`"
-    volumes = ", ".join(member.volume for member in members)
+    volumes = ", ".join(map(_content_text, members))
     yield f"stack {stack} is backed up to {policy.to} {when}{_outage_text(effects)}"
     yield f"each backup holds {volumes}. {kept_text(policy.keep)}"
     if is_release_skipped:
         yield f"no backup is taken before a new image, because that would stop {listing(list(effects.stops))}"
+
+
+def _content_text(member: Member) -> str:
+    """The part of a backup that comes from this volume."""
+    if not member.dumped_by:
+        return member.volume
+    return f"the dump of {member.dumped_by} (no other files of {member.volume}, such as settings)"
 
 
 def _release_limit(effects: PolicyEffects) -> str:
@@ -230,17 +233,18 @@ def _outage_text(effects: PolicyEffects) -> str:
     return ". No service stops for it"
 
 
-def _drill_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
+def _drill_note(stack: str, effects: PolicyEffects, now_s: float) -> str:
     """Say when drills run, and what they need."""
     policy = effects.policy
     times = [due_text(policy.drill, policy.timezone, now_s)] if policy.drill else []
     if effects.databases:
         times.append(f"after the first backup of each image of {listing(list(effects.databases))}")
-    yield f"a drill tests the restore {', and '.join(times) or f'only by `skep stack drill {stack}`'}"
-    if times:
-        needs = "a drill downloads the whole backup. It needs disk space for a second copy of the data"
-        dumpers = [f"{stack}_{member.dumped_by}" for member in effects.data.members if member.dumped_by]
-        yield f"{needs}, and memory for a second {listing(dumpers)}" if dumpers else needs
+    if not times:
+        return f"a drill tests the restore only by `skep stack drill {stack}`"
+    needs = "It downloads the backup, and needs disk space for a second copy of the data"
+    if dumpers := [f"{stack}_{member.dumped_by}" for member in effects.data.members if member.dumped_by]:
+        needs += f", and memory for a second {listing(dumpers)}"
+    return f"a drill tests the restore {', and '.join(times)}. {needs}"
 
 
 def _stop_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None]) -> Iterator[str]:

@@ -29,7 +29,9 @@ def port_remarks(stack: StackSpec) -> list[Remark]:
     """Notes on a stack's published ports, and warnings for open databases and for ports that stay closed."""
     services = stack.contents.services
     remarks = []
-    if ports := [port for service in services for port in open_ports(service.body)]:
+    published = (port for service in services for port in open_ports(service.body))
+    expected = proxy_ports([stack])
+    if ports := [port for port in published if (port.service, f"{port.number}/{port.protocol}") not in expected]:
         remarks.append(Remark(f"ports {OPEN}: {ports_text(ports)}"))
     if ports := [port for service in services if not _is_database(service) for port in mesh_ports(service.body)]:
         remarks.append(Remark(_mesh_text(ports)))

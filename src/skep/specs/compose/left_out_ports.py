@@ -18,13 +18,15 @@ _OTHER_ADDRESS = (
 
 
 def leave_out_ports(namespace: Namespace) -> None:
-    """Remove those ports from the project in place, and list them in one note."""
+    """Remove those ports from the project in place, and note the ones that no domain replaces."""
     report = namespace.report
     closes_needless = report.compose_defaults.closes_needless_ports and not _defines_proxy(namespace)
     left_out: dict[OpenPort, Section] = {}
     for name, service in namespace.project.section("services").items():
         kept = []
         for port in service.get("ports", ()):
+            if closes_needless and _is_needless(port, service) and _is_routed(port, service):
+                continue
             if _is_on_loopback(port) or (closes_needless and _is_needless(port, service)):
                 left_out[OpenPort(name, _protocol(port), port["published"] or port.get("target", 0))] = port
             elif port.get("host_ip"):
@@ -59,7 +61,13 @@ def _is_needless(port: Section, service: Section) -> bool:
         return "domain" in own and _is_http3(port, service)
     if _is_database(service):
         return True
-    return "domain" in own and (port.get("target") == own.get("port") or port["published"] in PROXY_PORTS)
+    return _is_routed(port, service) or ("domain" in own and port["published"] in PROXY_PORTS)
+
+
+def _is_routed(port: Section, service: Section) -> bool:
+    """Whether the service's domain leads to the same port of the container."""
+    own = service.section(EXTENSION)
+    return "domain" in own and _protocol(port) == "tcp" and port.get("target") == own.get("port")
 
 
 def _is_database(service: Section) -> bool:

@@ -9,6 +9,7 @@ from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, OlderServerError, StackServer
 from skep.cli.output import INDENT, plain, remark_line
+from skep.installation.stack_files import first_install_remarks
 from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
@@ -103,7 +104,9 @@ def _uncompared(stacks: Sequence[FolderStack], options: StackOptions, cause: str
         remarks = _folder_remarks(stack, [other.spec for other in stacks])
         remarks += _undefined(stack, stacks) if is_new else ()
         remarks += as_notes(path_notes(stack.spec.contents, StackContents()))
-        lines += [f"stack/{name}: {action} ({_service_names(stack)})", *_lines(remarks)]
+        if is_new and not options.is_rebuild:  # a rebuilt site's schedules are paused
+            remarks += first_install_remarks(stack, stacks)
+        lines += [f"stack/{name}: {action} ({_service_names(stack)})", *_lines(dict.fromkeys(remarks))]
     if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and not is_new:

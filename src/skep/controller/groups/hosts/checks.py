@@ -21,6 +21,7 @@ from skep.model.spec import Key
 from skep.model.state import Role
 from skep.planner.explain.object_problems import listing
 from skep.planner.hosts import evicted, host_faults, in_another_swarm
+from skep.planner.quorum import count_warnings
 from skep.ports import Engine
 from skep.specs.parse import ParsedSpec
 
@@ -29,8 +30,6 @@ LOGIN_S = 45.0
 
 KNOWN_DEAD_S = 1.0
 """Time for a member whose last login has failed. A plan then shows that failure instead of waiting for the next."""
-
-MANAGERS_MAX = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,11 +287,7 @@ def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm
         )
     if group.role is not Role.MANAGER:
         return
-    count = len(group.hosts)
-    if count % 2 == 0:
-        yield f"{count} managers tolerate no more failures than {count - 1}: use an odd number"
-    elif count > MANAGERS_MAX:
-        yield f"{count} managers make the Swarm slow: use at most {MANAGERS_MAX}"
+    yield from count_warnings(len(group.hosts))
     managed = {entry.facts.node_id for entry in checked if entry.facts} | {r.node_id for r in swarm.records.values()}
     others = sorted(n.name for n in (swarm.nodes or {}).values() if n.id not in managed)
     if adopt and others:

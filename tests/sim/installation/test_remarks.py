@@ -1,0 +1,66 @@
+"""The notes and warnings that an ordinary application gets from an install."""
+
+from typing import Any
+
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.plan import plan_stacks
+from skep.cli.install.stacks.server import StackServer
+from tests.fakes.restic import REPOSITORY
+from tests.sim.domain_site import PROXY_FILE
+from tests.sim.installation.roads import Roads
+from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
+
+DOMAIN = {"domain": "shop.example.org", "port": 8000}
+WEB = {"ports": ["8000:8000"], "volumes": ["uploads:/uploads"], "x-skep": DOMAIN}
+DATABASE = {
+    "image": "postgres:17",
+    "environment": {"POSTGRES_PASSWORD": "x"},
+    "volumes": ["data:/var/lib/postgresql/data"],
+    "x-skep": {"database": "postgres"},
+}
+
+
+def write(roads: Roads, web: dict[str, Any]) -> None:
+    shop = {
+        "x-skep": {"compose": True, "backup": REPOSITORY.name},
+        "services": {"web": WEB | web, "db": DATABASE},
+        "volumes": {"data": {}, "uploads": {}},
+    }
+    roads.write({"proxy": PROXY_FILE, "shop": shop})
+
+
+def remarks(plan: str) -> list[str]:
+    lines = map(str.strip, plan.partition("stack/shop")[2].splitlines())
+    return [line for line in lines if line.startswith(("Note:", "Warning:"))]
+
+
+def first_remarks(roads: Roads, *, is_rebuild: bool = False) -> list[str]:
+    plan = plan_stacks(None, roads.laptop.read(), StackOptions(is_rebuild=is_rebuild), is_new=True)
+    return remarks("\n".join(plan.lines))
+
+
+def test_a_first_plan_describes_releases_and_backups(roads: Roads) -> None:
+    write(roads, {"build": "."})
+    gap, schedule, content, drill = first_remarks(roads)
+    assert "can lose requests" in gap
+    assert "is backed up to offsite every day" in schedule
+    assert {gap, content, drill} <= {*remarks(roads.laptop.plan())}
+    assert not first_remarks(roads, is_rebuild=True)
+
+
+def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:
+    port = {"target": 8000, "published": 8000, "mode": "host"}
+    write(roads, {"image": "web:1", "ports": [port], "x-skep": DOMAIN | {"middlewares": ["auth"]}})
+    warnings = {line for line in remarks(roads.laptop.plan()) if line.startswith("Warning:")}
+    assert len(warnings) == 2
+    assert warnings <= {*first_remarks(roads)}
+
+
+def test_a_release_notes_only_its_backup(roads: Roads) -> None:
+    laptop = roads.laptop
+    write(roads, {"image": "web:1"})
+    StackServer(laptop, laptop.read(), StackOptions()).apply(laptop.read(), {})
+    laptop.run(roads.site.sleep(30))
+    write(roads, {"image": "web:2"})
+    [note] = remarks(laptop.plan())
+    assert note.startswith("Note: the dump of shop_db is first saved")
