@@ -228,10 +228,10 @@ async def test_a_build_with_ignored_files_is_repeated_with_a_warning(project: Pr
     await project.install()
     assert "cannot tell whether the source of shop/web has changed" in project.last_line
     project.wipe()
-    assert "may get other code. The build takes files that git ignores: dist." in await project.install()
+    assert "check dist against the commit. Otherwise the tag" in await project.install()
     project.wipe()
     shutil.rmtree(project.root / "shop/dist")
-    assert "this checkout lacks them: dist." in await project.install()
+    assert "first create dist." in await project.install()
 
 
 async def test_a_rebuild_without_the_record_takes_the_source_only_on_request(project: Project) -> None:

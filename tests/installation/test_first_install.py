@@ -62,7 +62,7 @@ def test_an_external_object_that_a_new_swarm_lacks_is_a_warning(folder: Folder) 
     write_stacks(folder, shop=web("secrets: [key]") + "secrets: {key: {external: true}}")
     assert PAST_THE_FILES in refusal(folder, "Site: prod\n")
     lines = plan_stacks(None, read_stacks(folder, Secrets.unlock(folder)), is_new=True).lines
-    assert "Warning: no stack defines the external secret key" in lines[-1]
+    assert "`skep deploy`: no stack defines the external secret key" in lines[-1]
 
 
 def test_a_field_that_hosts_cannot_have(folder: Folder) -> None:

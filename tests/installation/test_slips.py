@@ -84,7 +84,7 @@ def test_a_mounted_password_is_found_as_editors_save_it(secrets: Secrets, conten
     Path("stacks/shop/app.env").write_bytes(content)
     write(FILE, web("volumes: ['./app.env:/app/.env:ro']"))
     [warning] = warnings(secrets)
-    assert "can read DB_PASSWORD;" in warning
+    assert "can read DB_PASSWORD" in warning
 
 
 def test_the_variables_of_an_included_project_get_the_warning(secrets: Secrets) -> None:
@@ -92,7 +92,8 @@ def test_the_variables_of_an_included_project_get_the_warning(secrets: Secrets) 
     write("stacks/shop/db/compose.yaml", web())
     write("stacks/shop/db/.env", "DB_PASSWORD=hunter2")
     [warning] = warnings(secrets)
-    assert "can read DB_PASSWORD; move each to the stack's own .env" in warning
+    assert "can read DB_PASSWORD" in warning
+    assert "move each to the stack's own .env" in warning
 
 
 # --- Ciphertext

@@ -19,15 +19,15 @@ def ignored_parts(folder: Folder, stacks: Sequence[FolderStack], skipped: Collec
     """
     for path in sorted(folder.path.iterdir()):
         if path.name != STACKS and path.name.lower() in (STACKS, "stack") and path.is_dir():
-            yield Fault(f"is ignored, so its stacks are not deployed: rename it to {STACKS}", file=path.name)
+            yield Fault(f"rename it to {STACKS}: it is ignored, so its stacks are not deployed", file=path.name)
     read = {file for stack in stacks for file in stack.stack.files}
     read |= {f"{SECRETS}/{name}{ENV_SECRET}{SUFFIX}" for name in skipped}
     targets = {Path(os.path.realpath(folder.path / file)) for file in read}
     for file in (ENV_FILE, f"{STACKS}/{ENV_FILE}"):
         if (folder.path / file).is_file() and (folder.path / file).resolve() not in targets:
-            yield Fault(f"is ignored: a stack takes its variables from {STACKS}/NAME/{ENV_FILE}", file=file)
+            yield Fault(f"move its variables to {STACKS}/NAME/{ENV_FILE}: it is ignored here", file=file)
     for name in secret_names(folder):
         if name.endswith(ENV_SECRET) and (file := f"{SECRETS}/{name}{SUFFIX}") not in read:
-            why = f"is ignored: there is no stack {name.removesuffix(ENV_SECRET)}. Rename it along with its stack"
-            yield Fault(f"{why}, or run `skep secret rm {name}`", file=file)
+            why = f"It is ignored: there is no stack {name.removesuffix(ENV_SECRET)}"
+            yield Fault(f"rename it along with its stack, or run `skep secret rm {name}`. {why}", file=file)
     yield from unused_logins(folder.machines())

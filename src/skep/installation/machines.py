@@ -74,7 +74,7 @@ def unused_logins(file: SourceFile) -> Iterator[Fault]:
             logins = _properties(parsed.spec.instance, SshProperties, "", [])
             for address in logins.hosts if logins else ():
                 if address not in parsed.spec.allocation.logical_ids:
-                    why = "is ignored: the group does not list this address. Add it to LogicalIDs, or remove this line"
+                    why = "add it to LogicalIDs, or remove this ignored line: the group does not list this address"
                     yield _located(Fault(why, f"Properties.Instance.Properties.Hosts.{address}"), parsed)
 
 

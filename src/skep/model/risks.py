@@ -49,8 +49,9 @@ class RiskKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """A risk of one deploy. `text` says what would happen, and how to avoid that.
+    """A risk of one deploy. `text` says what would happen.
 
+    remedy: the sentences that say how to avoid that, without the last full stop.
     path: its place in the stack's file, if it has one.
     accepted_by: the stacks whose deploys by hand accept it, if that is not just the deployed one.
     """
@@ -59,6 +60,7 @@ class Risk:
     text: str
     path: str = ""
     accepted_by: tuple[str, ...] = ()
+    remedy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

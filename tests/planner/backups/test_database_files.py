@@ -116,8 +116,8 @@ def test_a_copy_while_running_names_sqlite_and_warns_of_a_server(is_own: bool) -
     policy = "{to: offsite, while: running}"
     where = {"own": f"{{x-skep: {{backup: {policy}}}}}"} if is_own else {"policy": policy}
     assert "such as SQLite" in notes(stack("gitea/gitea", "/data", **where))
-    assert "warning: the backups of volume st_data may be corrupt" in notes(stack("postgres:17", **where))
-    assert "while it runs. Remove `while: running`" in notes(stack("mysql:8.4", "/var/lib/mysql", **where))
+    assert "Otherwise the backups of volume st_data may be corrupt" in notes(stack("postgres:17", **where))
+    assert "warning: remove `while: running`" in notes(stack("mysql:8.4", "/var/lib/mysql", **where))
 
 
 def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:

@@ -121,7 +121,7 @@ def test_only_a_swarm_has_sets() -> None:
 def test_a_health_check_may_come_from_the_image() -> None:
     spec = shop(CHECK, "")
     assert faults(spec) == []
-    assert "health check of st_db. If its image has none" in [*map(str, set_notes("st", promise(spec), {}, 0))][-1]
+    assert "st_db a `healthcheck`, unless its image" in [*map(str, set_notes("st", promise(spec), {}, 0))][-1]
 
 
 def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:

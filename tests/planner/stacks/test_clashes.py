@@ -91,8 +91,8 @@ def test_two_versions_in_one_stack_may_share_a_service() -> None:
 def test_plan_of_either_stack_names_a_taken_inner_name(web: dict[str, Any]) -> None:
     stacks = [stack("shop", web=web, api={}), stack("blog", api=SHARED), stack("other", www=SHARED)]
     warning = Remark.warning(
-        "calls from shop_web to api may reach blog_api instead of shop_api, through the network proxy. "
-        "Call it by its full name, shop_api"
+        "use the full name shop_api: "
+        "calls from shop_web to api may reach blog_api instead of shop_api, through the network proxy"
     )
     assert [warnings_among(planned, stacks) for planned in stacks] == [[warning], [warning], []]
 

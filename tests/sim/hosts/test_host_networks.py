@@ -18,7 +18,7 @@ async def notes(site: Site, *documents: object) -> str:
     [
         ("", "10.212.0.0/14", "get their subnets from 10.212.0.0/14"),
         ("10.99.0.0/16", "10.99.0.0/16", "get their subnets from 10.99.0.0/16"),
-        ("10.77.0.0/16", "10.77.0.0/16", f"warning: the address pool 10.77.0.0/16 overlaps 10.77.0.0/24 of {D}"),
+        ("10.77.0.0/16", "10.77.0.0/16", f"AddressPool: the address pool 10.77.0.0/16 overlaps 10.77.0.0/24 of {D}"),
     ],
 )
 def test_the_swarm_gets_the_pool_that_the_plan_names(chosen: str, pool: str, note: str) -> None:
@@ -43,7 +43,7 @@ def test_a_plan_names_the_overlap_and_the_public_address_of_a_new_host() -> None
         site.change(D, addresses=(D, "192.88.99.1"), routes=ranges(["10.76.0.0/16"]))
         told = await notes(site, workers(C, D))
         assert f"warning: network shop: 10.76.1.0/24 overlaps 10.76.0.0/16 of {D}," in told
-        assert f"warning: on {D}, the Swarm's ports" in told
+        assert f"warning: close the Swarm's ports: on {D}, the Swarm's ports" in told
         assert "iptables -I INPUT -d 192.88.99.1 -p udp" in told
 
     on_hosts(body)

@@ -31,6 +31,7 @@ def test_a_tag_that_has_failed_is_a_warning_until_it_succeeds(laptop: Laptop) ->
     assert "may fail again" not in laptop.plan()
     laptop.write("shop", web={"image": "web:2", "user": "1"})
     warning = "shop_web may fail again, because this deploy brings back web:2, whose last release failed"
+    warning = f"name another image, unless the failure had another cause. Otherwise {warning}"
     assert f"  Warning: {warning} in generation 2" in laptop.plan()
     by_hand = request(replace(laptop.read()[0].spec, resolve_image="always"))
     [plan] = laptop.post("/v1/plan", {"files": [{"name": file.name, "text": file.text} for file in by_hand]})

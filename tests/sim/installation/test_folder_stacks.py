@@ -440,7 +440,7 @@ def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
     assert "Blocked: store_data would start empty" in laptop.plan()
     laptop.run(laptop.project.core.commands.delete(Key.parse("stack/shop"), Caller("bob")))
     laptop.run(laptop.project.settle())
-    assert "Add `name: shop_data` to volume data of stack store" in laptop.plan()
+    assert "Warning: add `name: shop_data` to volume data of stack store" in laptop.plan()
     write("store", "data", name="shop_data")
     assert "would start empty" not in laptop.plan()
 

@@ -141,7 +141,7 @@ async def test_plan_names_a_lan_name_and_the_provider_docker(project: Project) -
     add_network(project)
     project.web["x-skep"] = {**DOMAIN, "domain": "wiki.lan", "middlewares": "auth@docker"}
     notes = "\n".join((await project.send()).notes)
-    assert "warning: wiki.lan will answer 404, unless the proxy has the provider docker for auth@docker" in notes
+    assert "Otherwise wiki.lan will answer 404, unless the proxy has the provider docker for auth@docker" in notes
     assert "wiki.lan: A name in a LAN gets no public certificate" in notes
 
 

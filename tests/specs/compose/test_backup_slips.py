@@ -42,7 +42,7 @@ def test_a_policy_without_a_value_gets_a_warning() -> None:
     "reference", ["${POSTGRES_DB:-postgres}", "${POSTGRES_DB-postgres}", "${A:-${POSTGRES_DB:-b}}"]
 )
 def test_a_variable_of_the_service_needs_two_dollars(source: str, reference: str) -> None:
-    assert sum("Write $$POSTGRES_DB" in warning for warning in warnings(DUMPED % (source, reference))) == 1
+    assert sum("write $$POSTGRES_DB" in warning for warning in warnings(DUMPED % (source, reference))) == 1
 
 
 @pytest.mark.parametrize("reference", ["$$POSTGRES_DB", "$${POSTGRES_DB:-postgres}", "${OTHER:-shop}"])

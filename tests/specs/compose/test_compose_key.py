@@ -74,7 +74,8 @@ def test_a_server_is_not_suspected_of_running_once(own: str) -> None:
 
 def test_a_service_that_may_be_meant_to_run_once_is_named() -> None:
     [message] = messages(read(web("command: migrate") + KEY))
-    assert message.endswith('(web); if one should run once, give it `restart: "no"`')
+    assert message.startswith('if a service should run once, give it `restart: "no"`')
+    assert message.endswith("(web)")
 
 
 def test_a_restart_policy_takes_the_words_of_restart() -> None:

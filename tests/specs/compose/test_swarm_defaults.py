@@ -116,7 +116,7 @@ def test_only_the_stack_that_defines_the_proxy_network_keeps_all_ports() -> None
 def test_one_line_lists_the_ports_that_are_left_out() -> None:
     others = {"cache": {"image": "redis", "ports": ["6380:6379"]}}
     [line] = warnings(read({**DOMAIN, "ports": ["3000:3000", "127.0.0.1:9:9"]}, others=others))
-    assert ": 6380 of cache; 9, 3000 of web." in line
+    assert ": 6380 of cache; 9 of web." in line
     assert "`skep forward shop cache 6379`" in line
     assert line.endswith("`{target: 6379, published: 6380, mode: ingress}`")
 
@@ -125,7 +125,8 @@ def test_an_open_database_gets_a_warning_beside_the_list() -> None:
     others = {"db": {"image": "postgres:17", "ports": ["5432:5432"]}}
     note, _, warning = map(str, port_remarks(read({"ports": ["222:22"]}, others=others, defaults=OLD_DEFAULTS).spec))
     assert note == "ports open to everybody who can reach the hosts: 5432 of shop_db; 222 of shop_web"
-    assert warning.startswith("warning: a database is open to everybody, even behind ufw: 5432 of shop_db. Remove")
+    assert warning.startswith("warning: remove the entry from `ports`")
+    assert "a database is open to everybody, even behind ufw: 5432 of shop_db." in warning
     assert warning.endswith("`skep forward shop db 5432`")
 
 
@@ -141,7 +142,7 @@ def test_two_host_ports_on_one_target_get_a_warning() -> None:
     ports = [{"target": 25, "published": number, "mode": "host"} for number in (25, 587)]
     note, warning = map(str, port_remarks(read({"ports": [*ports, ports[0] | {"protocol": "udp"}]}).spec))
     assert note.endswith(": 587, 25/udp of shop_web")
-    assert warning.startswith("warning: these ports stay closed: 25 of shop_web.")
+    assert warning.endswith("these ports stay closed: 25 of shop_web")
 
 
 def test_a_projects_own_proxy_gets_one_error_whose_edit_works() -> None:
@@ -191,7 +192,7 @@ def test_a_check_that_calls_its_own_service_gets_that_hostname(test: object, hos
 def test_a_service_that_cannot_get_its_name_is_advised_localhost(web: dict[str, Any]) -> None:
     stack = read({**web, "healthcheck": {"test": "curl http://web"}})
     assert container(stack).get("Hostname") == web.get("hostname")
-    assert warnings(stack)[0].endswith("Call localhost instead")
+    assert "call localhost instead: the check never passes" in warnings(stack)[0]
 
 
 @pytest.mark.parametrize(
@@ -245,8 +246,8 @@ def test_both_plans_name_a_hostname_that_takes_another_stacks_calls(defaults: De
     stacks = [money.spec, read(DOMAIN, others={"app": {}}, defaults=defaults).spec]
     for planned in stacks:
         [warning] = warnings_among(planned, stacks)
-        assert warning.text.startswith("calls from shop_web to app may reach money_web instead of shop_app")
-        assert warning.text.endswith("or remove the `hostname` of money_web")
+        assert "calls from shop_web to app may reach money_web instead of shop_app" in warning.text
+        assert warning.text.startswith("use the full name shop_app, or remove the `hostname` of money_web")
 
 
 def test_a_service_that_extends_another_does_not_share_its_defaults() -> None:

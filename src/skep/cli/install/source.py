@@ -38,8 +38,8 @@ Expect = Callable[[Mapping[str, str]], None]
 
 _AGAIN = "run `skep install` again"
 _OLD_LEADER = f"the leader has missed a change of [source]. Once its host answers, {_AGAIN}"
-_PULL = "Warning: this folder's stacks are deployed, even if the branch has newer ones: pull first"
-_UNCHECKED = "Warning: `git ls-files` fails in this folder. Check yourself that the branch has each stack's .env"
+_PULL = "Warning: pull first: this folder's stacks are deployed, even if the branch has newer ones"
+_UNCHECKED = "Warning: check that the branch has each stack's .env: `git ls-files` fails in this folder"
 _CHECK = f"Push the folder, check [source] in skep.toml, and {_AGAIN}."
 _GOES_ON = (
     "That has blocked no step of this install, and the source keeps trying. Check the git server and the branch. If "
@@ -66,7 +66,8 @@ def ignore_warnings(folder: Path, stacks: Sequence[FolderStack] = ()) -> list[st
     if listed is None:
         return [_UNCHECKED]
     names = listed.split("\0")[:-1]
-    return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in names]
+    causes = (f"git ignores {plain(name)}, so the source reads its stack without it" for name in names)
+    return [f"Warning: commit the file, encrypted if it has passwords: {cause}" for cause in causes]
 
 
 def _mounted_files(stack: FolderStack) -> Iterator[str]:
@@ -94,8 +95,8 @@ def line_end_warning(file: str) -> Fault:
     """The warning about one of the `converted_files`."""
     attributes = f"{STACKS}/.gitattributes" if file.startswith(f"{STACKS}/") else ".gitattributes"
     return Fault(
-        "has CRLF line ends here and LF in git, so an install and a push deploy different bytes. "
-        f"Commit the line `* -text` in {attributes}, and save the file with LF",
+        f"commit the line `* -text` in {attributes}, and save the file with LF. "
+        "It has CRLF line ends here and LF in git, so an install and a push deploy different bytes",
         file=file,
     )
 
@@ -238,7 +239,7 @@ class Handover:
         else:
             raise CommandError("the source starts once an install has delivered all repositories and stacks")
         say(f"The source deploys the stacks. Its branch is at {short(seen['commit']['id'])}: see `skep source status`.")
-        say(*(f"warning: the branch has another {name}. Push this one, or pull" for name in seen["needsInstall"]))
+        say(*(f"warning: push or pull: the branch has another {name}" for name in seen["needsInstall"]))
         if hold := seen.get("hold"):
             say(f"warning: that commit is blocked: {plain(hold)}")
 

@@ -42,11 +42,12 @@ def failed_image_risks(spec: StackSpec, before: SpecDocument | None, outdated: C
                 f"since. Run `skep deploy {spec.name}`",
             )
         else:
-            advice = f"run `skep deploy {spec.name}` with a fixed source" if is_build(image) else "name another one"
+            advice = f"Run `skep deploy {spec.name}` with a fixed source" if is_build(image) else "Name another image"
             yield Risk(
                 RiskKind.FAILED_IMAGE,
                 f"{service} may fail again, because this deploy brings back {readable(image)}, whose last release "
-                f"failed in generation {generation}. If the image was the cause, {advice}",
+                f"failed in generation {generation}",
+                remedy=f"{advice}, unless the failure had another cause",
             )
 
 

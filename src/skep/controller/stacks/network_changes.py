@@ -160,8 +160,8 @@ def left_network_warnings(survey: StackSurvey) -> Iterator[Remark]:
         others = (other for other in other_services(survey) if other.stack != survey.spec.name)
         if staying := sorted(other.name for other in others if network in other.names):
             yield Remark.warning(
-                f"this stack leaves its network {network}, and is cut off from {listing(staying)} there. "
-                "Stay on both networks until those services have moved too"
+                "stay on both networks until the other services have moved too: "
+                f"this stack leaves its network {network}, and is cut off from {listing(staying)} there"
             )
 
 

@@ -17,7 +17,7 @@ from skep.model.views import ApplyOptions
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
 from skep.planner.render.service_spec import UID_LABEL
-from skep.planner.stacks.compose_rules import rules_text
+from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.planner.volumes.real_mounts import LiveContainer, file_risks
 from skep.planner.volumes.swaps import (
@@ -57,14 +57,14 @@ class StackRisks:
             *failed_image_risks(survey.spec, survey.before, outdated),
         ]
         if survey.rollback is None and survey.changes_rules():
-            risks.append(Risk(RiskKind.COMPOSE_RULES, rules_text(survey.spec, options.road_of(survey.spec.name))))
+            risks.append(rules_risk(survey.spec, options.road_of(survey.spec.name)))
         return risks
 
     async def _of_volumes(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
         """The risks of changed mounts. A volume that a changed path leaves is not named again as a swap."""
         paths = survey.path_changes()
         if survey.rollback:
-            return [replace(change, remedy="A rollback moves no data").risk for change in paths]
+            return [replace(one.risk, text=f"{one.effect}. A rollback moves no data", remedy="") for one in paths]
         risks = [change.risk for change in paths]
         if survey.cluster.kind in CONTAINER_CLUSTERS:
             return risks

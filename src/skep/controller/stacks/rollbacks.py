@@ -128,8 +128,8 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
     unfinished = rollback.kept_jobs if rollback.succeeded else ()
     for job in (job for job in _kept_jobs(before, workloads) if job not in unfinished):
         yield Remark.warning(
-            f"the job {job} does not run again, because the rollback has kept it and it is unchanged. If you have "
-            f"restored data from before its last run, first run `skep job run {prefix}{job} --wait`"
+            f"first run `skep job run {prefix}{job} --wait` if you have restored data from before its last run: "
+            f"the job {job} does not run again, because the rollback has kept it and it is unchanged"
         )
 
 

@@ -159,7 +159,10 @@ class FolderBuilder:
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
         if due.origin.dirty or not due.origin.commit:
-            yield f"Warning: {build.name}: no commit has this source, so skep cannot repeat the build without a backup"
+            yield (
+                f"Warning: {build.name}: commit first: no commit has this source, so skep cannot repeat the build "
+                "without a backup"
+            )
         elif due.origin.ignored:
             yield (
                 f"Warning: {build.name}: commit, or list in .dockerignore, the files that git ignores: "
@@ -315,14 +318,17 @@ def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], 
 
 def _repeat_warnings(build: ServiceBuild, record: BuildRecord, ignored: Sequence[str]) -> Iterator[str]:
     """Warn if the commit alone does not decide the content of a repeated build. `ignored` is of the present source."""
-    risk = f"Warning: {build.name}: the tag {record.tag} may get other code"
+    risk = f"Otherwise the tag {record.tag} may get other code"
     if missing := [path for path in record.ignored if path not in ignored]:
         yield (
-            f"{risk}. The lost build took files that git ignores, and this checkout lacks them: {listing(missing)}. "
-            "Create them first"
+            f"Warning: {build.name}: first create {listing(missing)}. {risk}: the lost build took these files, which "
+            "git ignores"
         )
     if ignored:
-        yield f"{risk}. The build takes files that git ignores: {listing([*ignored])}. Check that they fit the commit"
+        yield (
+            f"Warning: {build.name}: check {listing([*ignored])} against the commit. {risk}: the build takes these "
+            "files, which git ignores"
+        )
 
 
 def _age_line(build: ServiceBuild, record: BuildRecord, freshness: Freshness) -> str:

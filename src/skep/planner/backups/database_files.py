@@ -226,10 +226,10 @@ def file_notes(members: Iterable[Member], specs: Sequence[WorkloadSpec]) -> Iter
 def _running_copy_note(volume: str, specs: Iterable[WorkloadSpec]) -> Remark:
     """The risk of a backup that reads this volume while its services run."""
     if spec := database_of(volume, specs):
-        way = f"Use {_dump_line(spec)}" if _dump_line(spec) else "Remove `while: running`"
+        way = f"use {_dump_line(spec)}" if _dump_line(spec) else "remove `while: running`"
         return Remark.warning(
-            f"the backups of volume {volume} may be corrupt, even if a drill passes, because they read the "
-            f"files of the database {spec.name} while it runs. {way}"
+            f"{way}. Otherwise the backups of volume {volume} may be corrupt, even if a drill passes, because they "
+            f"read the files of the database {spec.name} while it runs"
         )
     return Remark(
         f"volume {volume} is read while in use, so a file that changes may be saved half-written. If it holds a "

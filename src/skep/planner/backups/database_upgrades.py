@@ -56,9 +56,9 @@ def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec) -> Iter
     yield Risk(
         RiskKind.IDLE_DATABASE_VERSION if is_idle else RiskKind.DATABASE_VERSION,
         f"{new.name} would start empty or not at all, because {_title(new.image)} cannot read the files of "
-        f"{_version_text(writer)} in volume {volume}. Take a dump and stop the service before this deploy, and restore "
-        "that dump before you start it again",
+        f"{_version_text(writer)} in volume {volume}",
         f"services.{new.stack.service}.image" if new.stack else "",
+        remedy="Take a dump and stop the service before this deploy, and restore that dump before you start it again",
     )
 
 

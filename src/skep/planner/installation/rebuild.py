@@ -89,11 +89,12 @@ def old_hosts(workloads: Sequence[WorkloadSpec], nodes: Sequence[Node]) -> Itera
             key, operator, _ = constraint_parts(constraint)
             names_host = operator == "==" and key.lower() in ("node.hostname", "node.ip", "node.id")
             if names_host and not any(node_meets(constraint, node) for node in nodes):
-                yield f"Warning: {workload.name} cannot start, because no host meets {constraint}. {_rename(nodes)}"
+                effect = f"{workload.name} cannot start, because no host meets {constraint}"
+                yield f"Warning: change the {_for_new_hosts(nodes)}. Otherwise {effect}"
 
 
-def _rename(nodes: Sequence[Node]) -> str:
-    return f"Change its stack file for the new hosts: {', '.join(sorted(node.name for node in nodes))}"
+def _for_new_hosts(nodes: Sequence[Node]) -> str:
+    return f"stack file for the new hosts: {', '.join(sorted(node.name for node in nodes))}"
 
 
 def without_data(volumes: Collection[str]) -> str:
@@ -290,7 +291,8 @@ def _places(findings: RebuildFacts, sources: Mapping[str, Fill]) -> tuple[dict[s
         else:
             why = explain_unmet([constraint for user in users for constraint in user.constraints], findings.nodes)
             names = ", ".join(user.name for user in users)
-            faults.append(f"{names} cannot get its data: {why or 'no node is active'}. {_rename(findings.nodes)}")
+            advice = f"Change its {_for_new_hosts(findings.nodes)}"
+            faults.append(f"{names} cannot get its data: {why or 'no node is active'}. {advice}")
     return places, faults
 
 

@@ -146,7 +146,7 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     if is_store_lost(survey):
         yield "Warning: the store is gone, so the servers start with an empty one, without history."
     if dropped := dropped_settings(survey):
-        yield f"Warning: skep.toml lacks these settings of the adopted server: {', '.join(dropped)}."
+        yield f"Warning: to keep them, add to skep.toml these settings of the adopted server: {', '.join(dropped)}."
     yield from (f"Warning: {text}" for text in shortfalls(survey, plan))
 
 
@@ -171,7 +171,10 @@ def _source_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str
     if plan.hosts_of(Act.REMOVE_SOURCE):
         yield "Warning: pull first. Without [source], this folder is deployed. That undoes each commit that it lacks."
         for address in (address for address in survey.wanted.managers if address in survey.skipped):
-            yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
+            yield (
+                f"Warning: install again once {address} is back. Until then, {address} keeps the age key. If it leads, "
+                "it deploys from git."
+            )
 
 
 def shortfalls(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:

@@ -178,13 +178,13 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
     elif effects.has_builds:
         yield Remark(f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume")
     else:
-        yield Remark.warning(f"the backup policy of stack {stack} covers no volume")
+        yield Remark.warning(f"keep the data in a named volume: the backup policy of stack {stack} covers no volume")
     yield from effects.file_notes
     yield from as_notes(
         f"{outsider.title} is not in the stack's backup: {outsider.reason.text}" for outsider in effects.data.outside
     )
     for name in effects.unchecked:
-        yield Remark.warning(f"restores and drills wait for the health check of {name}. If its image has none, add one")
+        yield Remark.warning(f"give {name} a `healthcheck`, unless its image has one: restores and drills wait for it")
 
 
 def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
@@ -273,8 +273,8 @@ def joining_notes(new: PolicyEffects, before: Sequence[WorkloadSpec]) -> Iterato
     for volume in sorted(joining):
         yield (
             Remark.warning(
-                f"`before_release` covers volume {volume} only after this deploy. If that changes an image, first "
-                f"run `skep volume backup {volume} --wait`"
+                f"first run `skep volume backup {volume} --wait` if an image changes: "
+                f"`before_release` covers volume {volume} only after this deploy"
             )
         )
 

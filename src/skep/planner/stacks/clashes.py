@@ -40,8 +40,8 @@ def _shared_hosts(own: Sequence[Reachable], others: Sequence[Reachable]) -> Iter
             rivals = {one.name for one, its in by_host[route.host] if one is not service and its.competes_with(route)}
             if rivals:
                 yield (
-                    f"{service.name} and {listing(sorted(rivals))} have the same Host rule for {route.host}, so "
-                    "either may get the other's visitors. Keep the name in one service"
+                    f"keep the name in one service: {service.name} and {listing(sorted(rivals))} have the same Host "
+                    f"rule for {route.host}, so either may get the other's visitors"
                 )
             by_host[route.host].append((service, route))
 
@@ -63,8 +63,8 @@ def _shared_definitions(own: Sequence[Reachable], others: Sequence[Reachable]) -
                 consequence = "so Traefik either drops it or lets it serve both"
             names = listing(sorted(one.name for one in rivals))
             yield (
-                f"{service.name} and {names} both define Traefik's {definition.kind} {definition.name}, "
-                f"{consequence}. Rename it in the labels of one service"
+                f"rename {definition.name} in the labels of one service: {service.name} and {names} both define "
+                f"Traefik's {definition.kind} {definition.name}, {consequence}"
             )
 
 
@@ -113,6 +113,6 @@ def _name_warning(name: str, caller: Reachable, meant: Reachable, strangers: Seq
     has_only_hostnames = all(service.hostname == name for _, service in strangers)
     alternative = f", or remove the `hostname` of {services}" if has_only_hostnames else ""
     return (
-        f"calls from {caller.name} to {name} may reach {services} instead of {meant.name}, through the network "
-        f"{networks}. Call it by its full name, {meant.name}{alternative}"
+        f"use the full name {meant.name}{alternative}: calls from {caller.name} to {name} may reach {services} "
+        f"instead of {meant.name}, through the network {networks}"
     )

@@ -5,7 +5,7 @@ The same files then give other values, and no diff of the files shows which.
 
 from collections.abc import Iterable
 
-from skep.model.risks import Road
+from skep.model.risks import Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
 
 
@@ -16,12 +16,14 @@ def changes_rules(stack: StackSpec, running: Iterable[WorkloadSpec]) -> bool:
     return any(wanted.get(origin.service, origin.options.compose) != origin.options.compose for origin in origins)
 
 
-def rules_text(stack: StackSpec, road: Road) -> str:
+def rules_risk(stack: StackSpec, road: Road) -> Risk:
     """Say how the rules change, and what that can break."""
     has_key = any(service.options.compose for service in stack.contents.services)
     change = "adding" if has_key else "removing"
     plan = " in `skep source plan`" if road is Road.PUSH else ""
-    return (
+    return Risk(
+        RiskKind.COMPOSE_RULES,
         f"{change} x-skep.compose can change passwords, commands and ports of the running services, "
-        f"and a database keeps its old password. Check each changed value{plan}"
+        "and a database keeps its old password",
+        remedy=f"Check each changed value{plan}",
     )

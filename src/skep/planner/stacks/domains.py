@@ -117,29 +117,28 @@ def domain_warnings(services: Sequence[StackService], after: Sequence[Reachable]
         options = service.options
         if ports := _bypassing_ports(service):
             skipped = "HTTPS and its middlewares" if options.middlewares else "HTTPS"
-            yield (
-                Remark.warning(
-                    f"{name} also answers on {listing(ports)}, without {skipped}. "
-                    "Remove that from `ports`: the proxy does not need it"
-                )
+            yield Remark.warning(
+                "remove the entry from `ports`, which the proxy does not need: "
+                f"{name} also answers on {listing(ports)}, without {skipped}"
             )
         for middleware in options.middlewares:
-            if cause := _unknown_middleware(middleware, defined):
-                yield Remark.warning(f"{listing(list(options.domains))} will answer 404, {cause}")
+            if warning := _middleware_warning(middleware, defined, options.domains):
+                yield Remark.warning(warning)
 
 
-def _unknown_middleware(middleware: str, defined: Collection[Definition]) -> str:
-    """The reason why Traefik will not find a middleware, with the advice, or ""."""
+def _middleware_warning(middleware: str, defined: Collection[Definition], domains: Sequence[str]) -> str:
+    """The warning that Traefik will not find a middleware of these domains, or ""."""
     short, _, provider = middleware.partition("@")
+    effect = f"Otherwise {listing(list(domains))} will answer 404"
     if provider == "docker":
         return (
-            f"unless the proxy has the provider docker for {middleware}. skep's proxy has only the provider swarm: "
-            f"define the middleware in deploy.labels, and write {short}"
+            f"define the middleware in deploy.labels, and write {short}. {effect}, unless the proxy has the provider "
+            f"docker for {middleware}. skep's proxy has only the provider swarm"
         )
     if provider in ("", "swarm") and Definition("http", "middleware", short) not in defined:
         return (
-            f"because no service defines the middleware {short} in its deploy.labels. "
-            f"For one from Traefik's own files, write {short}@file"
+            f"define {short}, or write {short}@file if it is in Traefik's own files. {effect}, because no service "
+            f"defines the middleware {short} in its deploy.labels"
         )
     return ""
 

@@ -50,8 +50,8 @@ def _mesh_text(ports: Iterable[OpenPort]) -> str:
 
 def _shadowed_text(ports: Iterable[OpenPort]) -> str:
     return (
-        f"these ports stay closed: {ports_text(ports)}. Docker publishes only one `mode: host` port for each "
-        "`target`. Give each its own `target`, or use `mode: ingress`"
+        "give each port its own `target`, or use `mode: ingress`. Docker publishes only one `mode: host` port for "
+        f"each `target`, so these ports stay closed: {ports_text(ports)}"
     )
 
 
@@ -59,7 +59,7 @@ def _database_warning(stack: str, service: StackService) -> Remark:
     target = number_at(list_at(service.body, "EndpointSpec", "Ports")[0], "TargetPort")
     ports = ports_text(open_ports(service.body))
     advice = forward_advice(stack, service.name, target)
-    return Remark.warning(f"{OPEN_DATABASE}: {ports}. Remove {CLOSING_ADVICE}. {advice}")
+    return Remark.warning(f"remove {CLOSING_ADVICE}. Otherwise {OPEN_DATABASE}: {ports}. {advice}")
 
 
 def _is_database(service: StackService) -> bool:

@@ -77,9 +77,18 @@ def judge_risks(stack: str, risks: Iterable[Risk], acceptance: Acceptance) -> Ju
     blocks = []
     for risk in dict.fromkeys(risks):
         severity = severity_of(risk.kind, acceptance.road)
-        text = risk.text
+        text = _worded(risk, severity)
         if severity is Severity.BLOCKED:
             text = f"{text}. {acceptance.advice(risk.accepted_by or [stack])}"
             blocks.append(Fault(f"the deploy is blocked, because {text}", risk.path))
         remarks.append(Remark(text, severity))
     return Judgement(tuple(remarks), tuple(blocks))
+
+
+def _worded(risk: Risk, severity: Severity) -> str:
+    """A warning begins with its remedy. A block is an error, so it begins with its cause."""
+    if not risk.remedy:
+        return risk.text
+    if severity is Severity.WARNING:
+        return f"{risk.remedy[0].lower()}{risk.remedy[1:]}. Otherwise {risk.text}"
+    return f"{risk.text}. {risk.remedy}"

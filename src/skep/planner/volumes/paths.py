@@ -71,7 +71,7 @@ class PathChange:
 
     @property
     def risk(self) -> Risk:
-        return Risk(RiskKind.PATH_CHANGED, f"{self.effect}. {self.remedy}", f"services.{self.service}.volumes")
+        return Risk(RiskKind.PATH_CHANGED, self.effect, f"services.{self.service}.volumes", remedy=self.remedy)
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:

@@ -192,10 +192,10 @@ def removal_advice(stacks: Iterable[str]) -> str:
 
 def swap_risk(kind: RiskKind, swap: VolumeSwap, lacking: Collection[str]) -> Risk:
     """The swap as a risk. `lacking` are the deployed stacks that the folder does not have."""
-    text = f"{swap_cause(swap)}. {keeping_advice(swap)}, unless an empty start is meant"
+    remedy = f"{keeping_advice(swap)}, unless an empty start is meant"
     if renamed := {use.stack for use in swap.dropped if use.stack in lacking}:
-        text += f". {removal_advice(renamed)}"
-    return Risk(kind, text, accepted_by=tuple(sorted({use.stack for use in swap.added})))
+        remedy += f". {removal_advice(renamed)}"
+    return Risk(kind, swap_cause(swap), remedy=remedy, accepted_by=tuple(sorted({use.stack for use in swap.added})))
 
 
 def possible_move_risk(swap: VolumeSwap) -> Risk:
@@ -205,6 +205,6 @@ def possible_move_risk(swap: VolumeSwap) -> Risk:
     folders = listing(sorted({f"{STACKS}/{use.stack}" for use in swap.dropped}))
     return Risk(
         RiskKind.VOLUME_MAYBE_MOVED,
-        f"{added} would start empty, and may be meant to have the data in {dropped}. "
-        f"Fix the errors in {folders}, so that skep can see whether that data stays in use",
+        f"{added} would start empty, and may be meant to have the data in {dropped}",
+        remedy=f"Fix the errors in {folders}, so that skep can see whether that data stays in use",
     )

@@ -69,16 +69,16 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         place = services[names[0]].place
         subject = f"services.{names[0]}.restart"
         if is_installed:  # x-skep.compose does not change this rule
-            advice = '; if one should run once, give it `restart: "no"`' if report.has_compose_key else ""
-            report.warn_occasionally(place, message + advice, subject)
+            advice = 'if a service should run once, give it `restart: "no"`: ' if report.has_compose_key else ""
+            report.warn_occasionally(place, advice + message, subject)
         else:
             report.unlike_compose(place, message, subject)
 
 
 def _warn_about_no_restart(services: Section, awaited: Collection[str], report: Report) -> None:
     message = (
-        "without `restart`, this service is never started again after an exit, a crash or a reboot; "
-        'add `restart: unless-stopped`, or `restart: "no"` if it should run once'
+        'add `restart: unless-stopped`, or `restart: "no"` if it should run once: '
+        "without `restart`, this service is never started again after an exit, a crash or a reboot"
     )
     for name, service in services.items():
         deploy = service.section("deploy")

@@ -105,7 +105,7 @@ def _check_labels(service: Section, report: Report) -> None:
         if label.lower() == ENABLE_LABEL and value.lower() not in _TRUE:
             report.error(labels.at(label), "hides the service from Traefik, but x-skep.domain needs it; remove one")
     if any(label.lower().startswith("traefik.http.") for label in service.section("labels")):
-        report.warn(service.at("labels"), "Traefik's provider for Swarm reads only deploy.labels, so it ignores these")
+        report.warn(service.at("labels"), "move Traefik's labels: its provider for Swarm reads only deploy.labels")
 
 
 def with_router(body: JsonObject, options: ServiceOptions, namespace: Namespace) -> JsonObject:

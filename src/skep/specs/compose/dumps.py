@@ -72,8 +72,8 @@ def with_database(options: ServiceOptions, service: Section, body: JsonObject, n
         return options
     if has_own_layout(server.image) and not folder.is_certain:
         risk = f"each new container may start empty, because this image does not keep its data in {folder.path}"
-        advice = "Dump the data, and then mount the volume as the image's manual says"
-        namespace.report.warn(own.at("database"), f"{risk}. {advice}")
+        advice = "dump the data, and then mount the volume as the image's manual says"
+        namespace.report.warn(own.at("database"), f"{advice}: {risk}")
     return replace(options, database=database, dump_of=volume)
 
 
@@ -126,8 +126,9 @@ def _check_commands(own: Section, report: Report) -> None:
             report.error(own.at(key), "write $$SKEP_HOST; with one $, it is replaced when the file is read")
     for key in ("dump", "load"):
         if hides_failures(own.get(key, "")):
-            advice = "Remove it, or begin with `set -o pipefail;` if the image's sh has that. restic compresses dumps"
-            report.warn(own.at(key), f"a pipe hides the failures of all its commands but the last. {advice}")
+            advice = "remove the pipe, or begin with `set -o pipefail;` if the image's sh has that"
+            cause = "a pipe hides the failures of all its commands but the last"
+            report.warn(own.at(key), f"{advice}: {cause}. restic compresses dumps")
 
 
 def _check_variables(own: Section, environment: Section, report: Report) -> None:
@@ -136,7 +137,7 @@ def _check_variables(own: Section, environment: Section, report: Report) -> None
         names = dict.fromkeys(_VARIABLE.findall(own.at(key).template.replace("$$", " ")))
         for name in (name for name in names if name in environment):
             cause = f"with one $, {name} is replaced when the file is read, and not by the service's own value"
-            report.warn(own.at(key), f"the command may work on the wrong data: {cause}. Write $${name}")
+            report.warn(own.at(key), f"write $${name}, or the command may work on the wrong data: {cause}")
 
 
 def hides_failures(command: str) -> bool:

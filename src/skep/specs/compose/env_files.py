@@ -95,7 +95,7 @@ def parse_literal(text: str, file: str, report: Report, *, is_secret: bool = Fal
             continue
         value = value.removesuffix("\r")
         if "\r" in value:
-            report.warn(place, "a carriage return does not end a line; save the file with LF or CRLF line endings")
+            report.warn(place, "save the file with LF or CRLF line endings: a carriage return does not end a line")
         yield name, value if equals else None, place
 
 
@@ -110,7 +110,9 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
             report.error(place, "expected NAME=VALUE in each line of a secret that is an env_file")
             continue
         if not is_raw and (_QUOTED.fullmatch(value) or _COMMENT.search(value) or value != value.strip()):
-            report.warn(place, "quotes, comments and spaces are part of the value; remove them, or add `format: raw`")
+            report.warn(
+                place, "write a bare value, or add `format: raw`: quotes, comments and spaces are part of the value"
+            )
         _warn_about_template(value, place, report)
         yield name, value, place
 
@@ -119,7 +121,7 @@ def _warn_about_template(value: str, place: Place, report: Report) -> None:
     """Warn that Swarm expands a variable. Escaping it here would change a password that a database already has."""
     if _TEMPLATE.search(value):
         why = "a container does not get this value as it is: Swarm reads {{ in a variable as the start of a template"
-        report.warn(place, why + '. Write {{"{{"}} for the braces themselves')
+        report.warn(place, 'write {{"{{"}} for the braces themselves. Otherwise ' + why)
 
 
 def note_values(entries: Iterable[Entry], file: str, report: Report) -> None:

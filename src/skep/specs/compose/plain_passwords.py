@@ -46,14 +46,14 @@ def warn_of_config(text: str, file: str, place: Place, report: Report) -> None:
 def warn_of_secret(file: str, place: Place, report: Report) -> None:
     """Warn of a secret that comes from a plain file."""
     if _is_plain(file, report) and not env_secret_file(file):
-        report.warn(place, f"{_EXPOSED} this secret; {_replacement(file, place, ' --raw')}")
+        report.warn(place, f"{_replacement(file, place, ' --raw')}. As it is, {_EXPOSED} this secret")
 
 
 def _warn(entries: Iterable[Entry], file: str, advice: str, report: Report) -> None:
     if _is_plain(file, report):
         found = {name: place for name, value, place in entries if value and _is_plain_password(name, value)}
         if found:
-            report.warn(next(iter(found.values())), f"{_EXPOSED} {', '.join(found)}; {advice}")
+            report.warn(next(iter(found.values())), f"{advice}. As it is, {_EXPOSED} {', '.join(found)}")
 
 
 def _is_plain(file: str, report: Report) -> bool:

@@ -130,7 +130,7 @@ def _resolve_own_name(host: str, service: Section, report: Report) -> None:
         return
     if written or "domain" in service.section(EXTENSION) or has_several_tasks(service):
         cause = "a Swarm resolves that name only once the check has passed"
-        message = f"never passes, because it calls its own service, and {cause}. Call localhost instead"
+        message = f"call localhost instead: the check never passes, because it calls its own service, and {cause}"
         report.warn(service.section("healthcheck").at("test"), message)
     else:
         service["hostname"] = host

@@ -41,9 +41,7 @@ def with_url(options: ServiceOptions, service: Section, files: Files, report: Re
         report.error(own.at("url"), "needs a service that runs all the time, but this one has a schedule")
     is_misplaced = ENABLE_LABEL in service.section("labels") and ENABLE_LABEL not in service.section("deploy", "labels")
     if is_misplaced and not has_domain:
-        report.warn(
-            service.at("labels"), "Traefik's provider for Swarm reads only deploy.labels; move its labels there"
-        )
+        report.warn(service.at("labels"), "move Traefik's labels: its provider for Swarm reads only deploy.labels")
     return replace(
         options,
         url=own.get("url", ""),

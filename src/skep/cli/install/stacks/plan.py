@@ -125,8 +125,8 @@ def _undefined(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[Remark
     builtin = {("network", name) for name in BUILTIN_NETWORKS}
     return [
         Remark.warning(
-            f"no stack defines the external {kind} {name}, so this deploy fails unless the Swarm "
-            "has it. Define it in a stack, or create it on a manager and run `skep deploy`"
+            f"define {name} in a stack, or create it on a manager and run `skep deploy`: "
+            f"no stack defines the external {kind} {name}, so this deploy fails unless the Swarm has it"
         )
         for kind, name in sorted(external(stack.spec.contents) - defined - builtin)
     ]

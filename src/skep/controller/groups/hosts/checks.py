@@ -282,8 +282,8 @@ def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm
     for twins in (found for id, found in machines.items() if id and len(found) > 1 and found[0].group is group):
         addresses = [entry.host.address for entry in twins]
         yield (
-            f"{listing(addresses)} have the same /etc/machine-id, as clones of one disk do. "
-            "Give each its own with `systemd-machine-id-setup`"
+            "give each host its own ID with `systemd-machine-id-setup`: "
+            f"{listing(addresses)} have the same /etc/machine-id, as clones of one disk do"
         )
     if group.role is not Role.MANAGER:
         return

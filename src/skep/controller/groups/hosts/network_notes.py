@@ -18,7 +18,7 @@ Hosts = Mapping[str, HostFacts]
 def pool_notes(pool: str, hosts: Hosts) -> Iterator[Remark]:
     """Describe the address pool of a Swarm that is about to be founded. Docker's default, "", needs no note."""
     if text := overlap_text(ranges([pool]), {address: facts.ranges for address, facts in hosts.items()}):
-        yield Remark.warning(f"the address pool {text}, which containers may not reach then. Set another AddressPool")
+        yield Remark.warning(f"set another AddressPool: the address pool {text}, which containers may not reach then")
     elif pool:
         yield Remark(f"the Swarm's networks get their subnets from {pool} (AddressPool)")
 
@@ -41,4 +41,4 @@ def exposure_notes(hosts: Hosts, members: Collection[str]) -> Iterator[Remark]:
     """Warn of public hosts without skep's firewall. `members` are the addresses of the cluster's hosts and nodes."""
     if exposed := [address for address, facts in hosts.items() if public(facts.addresses) and not facts.has_firewall]:
         advice = firewall_advice(public(address for facts in hosts.values() for address in facts.addresses), members)
-        yield Remark.warning(f"on {listing(exposed)}, {EXPOSED}; {advice}")
+        yield Remark.warning(f"close the Swarm's ports: on {listing(exposed)}, {EXPOSED}; {advice}")
