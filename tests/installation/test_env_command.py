@@ -2,6 +2,7 @@
 
 import io
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,7 @@ def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Secrets:
     secrets = make_folder(tmp_path)
     use_home(tmp_path, monkeypatch)
     monkeypatch.chdir(secrets.folder.path)
+    secrets.folder.save_marker(replace(secrets.folder.marker, swarm_id="swarm"))
     FILE.parent.mkdir(parents=True)
     FILE.write_text(web("env_file: .env"))
     return secrets
@@ -174,3 +176,8 @@ def test_simultaneous_changes_all_arrive(secrets: Secrets) -> None:
 @pytest.mark.parametrize("line", ["shop A=1", "shop set A=1"])
 def test_a_guessed_order_of_words_gets_the_right_one(line: str) -> None:
     assert "skep env set STACK NAME=VALUE" in run_skep("env", *line.split()).err
+
+
+def test_a_new_folder_is_sent_to_its_first_install(secrets: Secrets) -> None:
+    secrets.folder.save_marker(replace(secrets.folder.marker, swarm_id=""))
+    assert "run: skep install" in run_skep("env", "set", "shop", "A=1").out

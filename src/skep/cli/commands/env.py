@@ -101,9 +101,11 @@ def _change(secrets: Secrets, stack: str, values: Values, verb: str) -> None:
 
 
 def _next_step(folder: Folder, stacks: list[str]) -> str:
-    if has_source(folder):
+    is_installed = bool(folder.marker.swarm_id)
+    if is_installed and has_source(folder):
         return "To deploy it, commit and push."
-    return f"To deploy it, run: {shlex.join(['skep', 'deploy', *stacks])}"
+    command = ["deploy", *stacks] if is_installed else ["install"]
+    return f"To deploy it, run: {shlex.join(['skep', *command])}"
 
 
 def _warn(text: str) -> None:
