@@ -1,7 +1,11 @@
 """The notes and warnings that an ordinary application gets from an install."""
 
 from typing import Any
+from unittest.mock import Mock
 
+import pytest
+
+from skep.cli.board import STATUS, Board
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
 from skep.cli.install.stacks.server import StackServer
@@ -64,3 +68,12 @@ def test_a_release_notes_only_its_backup(roads: Roads) -> None:
     write(roads, {"image": "web:2"})
     [note] = remarks(laptop.plan())
     assert note.startswith("Note: the dump of shop_db is first saved")
+
+
+def test_a_ready_stack_leaves_only_its_services_rows(roads: Roads, monkeypatch: pytest.MonkeyPatch) -> None:
+    board = Mock(Board)
+    monkeypatch.setattr("skep.cli.wait.active_board", lambda: board)
+    roads.laptop.release(1)
+    first, *_, last = (call.args[0] for call in board.show.call_args_list)
+    assert "stack/shop" in first
+    assert [*last] == ["shop_web", STATUS]

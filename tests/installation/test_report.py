@@ -1,0 +1,39 @@
+"""The lines of an install that need neither a host nor a server."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from skep.cli.install.machines import Machines
+from skep.cli.install.report import asking_to_commit
+from skep.cli.install.terminal import Terminal
+from skep.installation.builds.builder import FolderBuilder
+from skep.specs.parse import SourceFile
+from tests.installation.folders import make_folder
+
+TWO_MANAGERS = """
+ID: prod
+Properties:
+  Allocation: {LogicalIDs: [192.0.2.11, 192.0.2.12]}
+  Instance: {Plugin: instance-ssh}
+  Flavor: {Plugin: flavor-swarm, Properties: {Type: manager}}
+"""
+
+
+def test_one_line_asks_to_commit_both_records(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder = make_folder(tmp_path).folder
+    monkeypatch.chdir(folder.path)
+    builder = FolderBuilder(folder, [], Terminal(is_confirmed=True), bytes.hex)
+    with asking_to_commit(folder, builder, "deploy"):
+        folder.marker = replace(folder.marker, serial=7)
+        builder.has_recorded = True
+    assert capsys.readouterr().out == "Commit installation.json and builds.json, which record this deploy.\n"
+
+
+def test_a_first_plan_warns_of_an_even_number_of_managers() -> None:
+    machines = Machines("prod", SourceFile("machines.yaml", TWO_MANAGERS), Terminal(is_confirmed=True), adopt=False)
+    [line] = machines.plan_new_swarm()
+    assert line.startswith("Warning: use an odd number of managers")
