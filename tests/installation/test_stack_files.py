@@ -156,7 +156,8 @@ def test_likely_mistakes_get_warnings(secrets: Secrets, line: bytes) -> None:
     write("stacks/shop/compose.override.yaml", web())
     secrets.put("env", line, replace=True)
     assert list(map(str, read(secrets).stack.warnings)) == [
-        "secrets/env.age:1: write a bare value, or add `format: raw`: quotes, comments and spaces are part of the value",
+        "secrets/env.age:1: write a bare value, or add `format: raw`: "
+        "quotes, comments and spaces are part of the value",
         f"{FILE}:5: services.web.environment[0]: has no value, because the stack's .env does not set it",
         f"stacks/shop/compose.override.yaml: is not merged into {FILE}",
     ]

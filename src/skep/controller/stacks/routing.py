@@ -33,19 +33,26 @@ def routing_notes(survey: StackSurvey) -> list[Remark]:
     services = survey.spec.contents.services
     own = services_of(survey.spec)
     others = other_services(survey)
-    gaps = _gap_notes(survey.spec)
-    before = survey.before
-    known = _gap_notes(stack_of(before.spec)) if before and not (before.removed or before.fault) else []
     return [
         *clash_warnings(own, others),
         *domains.domain_warnings(services, [*own, *others]),
-        *as_notes(gap for gap in gaps if gap not in known),
+        *as_notes(filter(None, _new_gaps(survey))),
     ]
 
 
-def _gap_notes(stack: StackSpec) -> list[str]:
-    notes = (domains.gap_note(service, rolls_back=stack.rollback_on_failure) for service in stack.contents.services)
-    return list(filter(None, notes))
+def _new_gaps(survey: StackSurvey) -> Iterator[str]:
+    """The `gap_note` of each service, unless the stored stack has that gap already."""
+    before = survey.before
+    known = _gap_causes(stack_of(before.spec)) if before and not (before.removed or before.fault) else {}
+    causes = _gap_causes(survey.spec)
+    for service in survey.spec.contents.services:
+        if causes[service.name] != known.get(service.name):
+            yield domains.gap_note(service, rolls_back=survey.spec.rollback_on_failure)
+
+
+def _gap_causes(stack: StackSpec) -> dict[str, str]:
+    services = stack.contents.services
+    return {service.name: domains.gap_cause(service, rolls_back=stack.rollback_on_failure) for service in services}
 
 
 def other_services(survey: StackSurvey) -> list[Reachable]:

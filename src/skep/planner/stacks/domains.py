@@ -166,17 +166,24 @@ def gap_note(service: StackService, *, rolls_back: bool) -> str:
 
     rolls_back: the request asks for the rollback of a failed deploy, even with data.
     """
+    cause = gap_cause(service, rolls_back=rolls_back)
+    if not cause:
+        return ""
+    return f"releases of {service.body['Name']} can lose requests to {listing(list(service.options.domains))}{cause}"
+
+
+def gap_cause(service: StackService, *, rolls_back: bool) -> str:
+    """The end of `gap_note`, which is the same for all domains."""
     order = value_at(service.body, "UpdateConfig", "Order")
     is_checked = has_health_check(service.body) or service.options.image_check
     if not service.options.domains or order == "stop-first" or (order == "start-first" and is_checked):
         return ""
-    gap = f"releases of {service.body['Name']} can lose requests to {listing(list(service.options.domains))}"
     if not order and (obstacle := start_first_obstacle(service.body)):
         risk = _failure_risk(service) if obstacle == WRITABLE_VOLUME and not rolls_back else ""
         way = _overlap_advice(is_checked=is_checked) if obstacle == WRITABLE_VOLUME else ""
-        return f"{gap}: with {obstacle}, each old container stops before the new one starts{way}{risk}"
+        return f": with {obstacle}, each old container stops before the new one starts{way}{risk}"
     remedy = "With one, each old container serves until the new one is ready"
-    return f"{gap}, because its file has no `healthcheck`. {remedy}"
+    return f", because its file has no `healthcheck`. {remedy}"
 
 
 def _overlap_advice(*, is_checked: bool) -> str:
