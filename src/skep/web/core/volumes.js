@@ -75,7 +75,8 @@ export function activity(transfer) {
   const { kind, repository, error } = transfer;
   if (error) return `Cleaning up after the ${kind}`;
   if (kind === "backup") return `Backing up to ${repository}`;
-  if (!("volume" in transfer)) return `${kind === "drill" ? "Drilling" : "Restoring"} backup ${shortId(transfer.setId)}`;
+  const verb = kind === "drill" ? "Drilling" : "Restoring";
+  if (!("volume" in transfer)) return `${verb} backup ${shortId(transfer.setId)}`;
   const { target, asName } = transfer;
   return kind === "move" ? `Moving to ${target}` : `Restoring${asName && ` as ${asName}`}${target && ` on ${target}`}`;
 }
