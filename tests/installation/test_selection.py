@@ -9,7 +9,8 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.find_server import find_client
 from skep.cli.output import emit, say, tell
-from skep.installation.selection import FOLDER_FLAG, select_argument, site_command
+from skep.installation.folder import Folder
+from skep.installation.selection import FOLDER_FLAG, site_command
 from tests.cli.shell import run_skep
 from tests.installation.folders import make_folder, use_home
 
@@ -104,5 +105,5 @@ def test_a_folder_argument_is_repeated_if_another_site_is_selected(
 ) -> None:
     monkeypatch.setenv("SKEP_FOLDER", variable)
     monkeypatch.setattr(FOLDER_FLAG, "path", None)
-    select_argument("a/prod")
+    Folder.open("a/prod")
     assert site_command("skep ps") == command

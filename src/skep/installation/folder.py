@@ -7,7 +7,7 @@ from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
 from skep.installation.marker import Marker, damaged, find_marker, read_marker
-from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder, selected_marker
+from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder, select_argument, selected_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, RejectedError
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
@@ -62,7 +62,9 @@ class Folder:
             raise _not_found("this folder or above it", f" with -C or {FOLDER_VARIABLE}")
         if FOLDER_FLAG.path is not None and real_folder(FOLDER_FLAG.path) != real_folder(str(path)):
             raise RefusedError(f"name one installation, not both {FOLDER_FLAG.path} and {path}")
-        return cls.at(path)
+        folder = cls.at(path)
+        select_argument(str(path))
+        return folder
 
     def require_same_key(self) -> None:
         """Raise RefusedError if the key was rotated since the marker was read. A write would bring the old one back."""

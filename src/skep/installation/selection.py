@@ -43,7 +43,7 @@ def selected_marker() -> tuple[Path, Marker] | None:
     return _named(path, FOLDER_VARIABLE) if path else None
 
 
-def select_argument(path: str | None) -> None:
+def select_argument(path: str) -> None:
     """Treat a command's FOLDER like -C, if its suggested commands would otherwise select another installation."""
     if path and FOLDER_FLAG.path is None:
         with suppress(SkepError):  # such a command fails, and so reaches no site

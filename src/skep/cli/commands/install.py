@@ -29,7 +29,6 @@ from skep.installation.ignored import ignored_parts
 from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
-from skep.installation.selection import select_argument
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
@@ -86,7 +85,6 @@ def install(
       skep install prod --restore
     """
     folder = Folder.open(path)
-    select_argument(path)
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version, "--images": images})

@@ -14,7 +14,6 @@ from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
-from skep.installation.selection import select_argument
 from skep.installation.uninstaller import Uninstaller
 from skep.installation.visit import HostVisit
 from skep.specs.endpoints import SshTarget
@@ -38,7 +37,6 @@ def uninstall(
     if no_backup and backup is not None:
         raise CommandError("--backup and --no-backup cannot be combined")
     folder = Folder.open(path)
-    select_argument(path)
     name = folder.marker.name
     file = None if no_backup else _backup_file(folder, backup)
 
