@@ -18,6 +18,7 @@ COMMAND_HINTS = {
     "scale": _SCALE,
     "releases": "To list a stack's deploys, run `skep stack history NAME`.",
     "alerts": "`skep status` lists the problems, and `skep notify test NAME` tries a receiver. See docs/watch.md.",
+    "why": "`skep status` names the problems and the last outage, and `skep events --since 12h` has the details.",
     "cordon": _DRAIN,
     "uncordon": _ACTIVATE,
     "service": "skep manages services as workloads. To list them, run `skep workload ls`.",

@@ -80,7 +80,8 @@ def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
     for copy in volume.get("oldCopies", ()):
         what = "an old copy" if copy["isWhole"] else "an incomplete copy"
         command = removal_command(volume["name"], copy["node"], volume["cluster"] if names_cluster else "")
-        yield f"{what} is on node {copy['node']}. To delete it, run: {command}"
+        caution = " It may have writes that no backup has." if copy["isWhole"] else ""
+        yield f"{what} is on node {copy['node']}.{caution} To delete it, run: {command}"
 
 
 def removal_command(volume: str, node: str, cluster: str) -> str:

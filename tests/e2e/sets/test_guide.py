@@ -65,7 +65,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
 
     swarm.sql("shop", "INSERT INTO orders VALUES (2)")
     swarm.exec("shop_web", "mv", "/uploads/.a", "/uploads/b")
-    undo = follow("Restore").partition("data back, run:\n")[2]
+    undo = follow("Restore").partition("this restore, run:\n")[2]
     assert data() == ("1", ".a")
     for line in (*undo.splitlines(), "skep wait stack/shop"):
         run(line)

@@ -9,7 +9,9 @@ import pytest
 from skep.model import restic
 from skep.model.backup_sets import SetName
 from skep.model.restic import Cause, Done, JobFailure, JobState, Snapshot, SnapshotKind, Space
+from skep.model.stack import Dependency
 from skep.model.transfers import (
+    Dependant,
     StoredJob,
     StoredTransfer,
     Transfer,
@@ -288,6 +290,11 @@ STOPS = {
     "a backup awaits no service that was down": (at("backup", "wait"), seen(STOPPED), {"services": ()}),
     "a move awaits it": (at("move", "wait"), seen(STOPPED), HALTED),
     "a container still runs": (at("backup", "stop"), seen(UP), Wait("waiting for db to stop", 600)),
+    "a service is not blamed for the slow stop of its dependant": (
+        at("backup", "stop", since_s=NOW_S - 10, dependants=(Dependant("web", (Dependency("db"),)),)),
+        seen(UP),
+        Wait("waiting for db to stop", 600),
+    ),
     "a slow stop gets advice": (
         at("backup", "stop", since_s=NOW_S - 10),
         seen(UP),

@@ -243,4 +243,5 @@ class _Requests(TransferRequests):
             services = _dumped_services(ended) if ended.get("dumpsOnly") else []
             yield f"To restore it, run: {self.command('restore', ended, *services, *source)}"
         if ended["undo"]:
-            yield from ("To get the replaced data back, run:", *map(site_command, ended["undo"]))
+            yield "To return to the replaced data, without anything written since this restore, run:"
+            yield from map(site_command, ended["undo"])

@@ -402,7 +402,10 @@ def _stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         return replace(stored, queued=queued)
     if stopping := names_of(user for user in observed.users if user.may_run and user.name not in queued):
         is_slow = facts.now_s - stored.since_s >= SLOW_STOP_S
-        advice = _SLOW_STOP_ADVICE if is_slow else ""
+        # The time counts from the first stop, so it says nothing about a service that has waited for its turn.
+        needed = dependency_order.needed_by(stored.dependants)
+        is_first_turn = any(user.may_run and user.name not in needed for user in observed.users)
+        advice = _SLOW_STOP_ADVICE if is_slow and is_first_turn else ""
         return Wait(f"waiting for {stopping} to stop{advice}", stored.stop_s)
     if observed.targets_lack_volumes:  # there is nothing to measure, so the outage is spared these jobs
         stored = replace(stored, steps=tuple(step for step in stored.steps if step is not TransferStep.MEASURE))

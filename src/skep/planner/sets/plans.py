@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet, Part, new_set_id
-from skep.model.builds import is_build
+from skep.model.builds import is_build, readable
 from skep.model.databases import RECIPES, Database
 from skep.model.durations import time_text
 from skep.model.engine import Node
@@ -316,8 +316,8 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
         differs = digest != old_digest if has_digests else not same_image(tag, old_tag)
         if differs:
             shows_digests = tag == old_tag
-            now = image if shows_digests else tag
-            then = backup.images[name] if shows_digests else old_tag
+            now = readable(image if shows_digests else tag)
+            then = readable(backup.images[name] if shows_digests else old_tag)
             yield f"{name} runs {now}, but the backup was taken with {then}, in revision {backup.revision}"
 
 
