@@ -30,7 +30,7 @@ def with_new_key(secrets: Secrets, home: Path) -> Secrets:
     """Rotate the key of a folder from `make_folder`, and open the folder again."""
     environ = {"HOME": str(home)}
     rotate(secrets, plan_rotation(secrets, environ), environ, lambda: None)
-    return Secrets.unlock(Folder.open(secrets.folder.path), environ)
+    return Secrets.unlock(Folder.at(secrets.folder.path), environ)
 
 
 def make_old(folder: Folder) -> None:

@@ -77,7 +77,7 @@ def test_the_mark_follows_only_the_rendered_content(
     monkeypatch.setenv("WHO", "root")
     write(FILE, f"# a comment\n{SHOP}")
     secrets.put("key", VALUE, replace=True)
-    checkout = Folder.open(shutil.copytree(secrets.folder.path, tmp_path / "other/checkout"))
+    checkout = Folder.at(shutil.copytree(secrets.folder.path, tmp_path / "other/checkout"))
     assert read(Secrets.unlock(checkout)).mark == mark
     secrets.put("key", b"another", replace=True)
     assert read(secrets).mark != mark

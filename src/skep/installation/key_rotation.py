@@ -140,7 +140,7 @@ def rotate(secrets: Secrets, plan: RotationPlan, environ: Mapping[str, str], on_
     """
     folder = secrets.folder
     with writing(folder.secrets_path), lock_folder(folder.secrets_path):
-        if Folder.open(folder.path).marker != folder.marker or plan_rotation(secrets, environ) != plan:
+        if Folder.at(folder.path).marker != folder.marker or plan_rotation(secrets, environ) != plan:
             raise RefusedError("the folder has changed since the plan")
         new = secrets.key.successor()
         _add_key(folder, new, plan.key_file, environ)
@@ -150,7 +150,7 @@ def rotate(secrets: Secrets, plan: RotationPlan, environ: Mapping[str, str], on_
         _switch_marker(folder, new)
         for path, value in plan.values.items():
             _write(path, new.encrypt(value))
-        _verify(Secrets.unlock(Folder.open(folder.path), environ), plan, environ)
+        _verify(Secrets.unlock(Folder.at(folder.path), environ), plan, environ)
 
 
 def _add_key(folder: Folder, key: AgeKey, key_file: Path, environ: Mapping[str, str]) -> None:
@@ -170,7 +170,7 @@ def _write(path: Path, content: bytes) -> None:
 
 
 def _switch_marker(folder: Folder, key: AgeKey) -> None:
-    marker = Folder.open(folder.path).marker  # an install may have raised the serial
+    marker = Folder.at(folder.path).marker  # an install may have raised the serial
     needed = max(marker.format, OLD_KEYS_FORMAT)
     folder.save_marker(replace(marker, recipient=key.recipient, old_keys=key.encode_old_keys(), format=needed))
     sync_folder(folder.path)

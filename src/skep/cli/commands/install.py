@@ -103,13 +103,15 @@ def install(
     commit = asking_to_commit(folder, builder, "install", may_rehearse=allowed.restore)
     with closing(leader), interruptible(), reporting(leader.domain_lines, verbose=verbose), commit:
         has_changes = _run_installer(secrets, settings, outside, allowed, is_dry=dry_run)
-    say(_result(folder.marker.name, leader.handover, builder.staying, has_changes=has_changes, is_dry=dry_run))
-    _advise_resume(rebuilder)
+    _say_result(folder.marker.name, leader, builder.staying, has_changes=has_changes, is_dry=dry_run)
 
 
-def _advise_resume(rebuilder: "Rebuilder | None") -> None:
-    if rebuilder and rebuilder.is_paused:
-        say(*rebuilder.resume_advice())
+def _say_result(
+    site: str, leader: ApiLeader, staying: Mapping[str, Freshness], *, has_changes: bool, is_dry: bool
+) -> None:
+    say(_result(site, leader.handover, staying, has_changes=has_changes, is_dry=is_dry))
+    if leader.rebuilder and leader.rebuilder.is_paused:
+        say(*leader.rebuilder.resume_advice())
 
 
 def _rebuilder(
