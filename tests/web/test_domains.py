@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from skep.model.builds import BUILD_PREFIX, readable
 from skep.model.domain_history import Annotation, AnnotationKind, DomainChange, DomainHistory, DomainHistoryView
 from skep.model.urls import DomainView, UrlState
 from skep.planner.explain.server_problems import pause_problem
@@ -123,3 +124,18 @@ def test_the_time_since_the_last_loaded_history_is_unknown(page: Page, scripted:
     scripted.set_histories(DomainHistoryView("shop.test", "api", NOW_S - 10_800, changes))
     scripted.show(with_domains(answering("shop.test")))
     expect(page.locator(".domain-history summary")).to_have_text("No outage seen, unknown for 3 h")
+
+
+def test_the_strip_of_a_young_site_begins_with_its_records(page: Page, scripted: ScriptedSite) -> None:
+    changes = (DomainChange(NOW_S - 900, UrlState.ANSWERING),)
+    scripted.set_histories(DomainHistoryView("shop.test", "api", NOW_S, changes))
+    scripted.show(with_domains(answering("shop.test")))
+    expect(page.locator(".domain-history summary")).to_contain_text("No outage seen. No records before ")
+    expect(page.locator(".strip .was-unwatched")).to_have_count(0)
+
+
+def test_a_build_is_named_as_in_plans(page: Page, scripted: ScriptedSite) -> None:
+    site = healthy()
+    image = f"{BUILD_PREFIX}shop/web:b1"
+    scripted.show(replace(site, services=tuple(replace(one, image=image) for one in site.services)))
+    expect(page.get_by_title(readable(image)).first).to_be_attached()

@@ -1,7 +1,7 @@
 // The plans that start and cancel a run.
 
 import { send } from "../core/api.js";
-import { counted } from "../core/format.js";
+import { counted, readableImages } from "../core/format.js";
 import { go } from "../core/router.js";
 import { runAddress } from "../core/runs.js";
 import { duration } from "../core/time.js";
@@ -60,7 +60,7 @@ export function showRun(run) {
 function factsOf(view, command) {
   return {
     Command: command.map((word) => (/^[^\s"']+$/.test(word) ? word : JSON.stringify(word))).join(" "),
-    Image: view.image,
+    Image: readableImages(view.image),
     Containers:
       view.containers === 1 ? "" : view.containers ? counted(view.containers, "container") : "one on each node",
     Node: view.node,

@@ -12,6 +12,8 @@ const REFRESH_MS = 30_000;
 /** Domains often change together, and share one request. */
 const DELAY_MS = 200;
 const DAY = 86_400;
+/** In seconds. Each quarter of the axis then has another minute. */
+const SHORTEST_PERIOD = 240;
 const PERIODS = { "24 hours": DAY, "7 days": 7 * DAY, "30 days": 30 * DAY };
 
 /** @type {Map<string, DomainHistoryView>} By the ID of the domain. */
@@ -43,7 +45,16 @@ function strip(id) {
   if (!history) return null;
   const isOutdated = error || now() - history.untilSeconds > (2 * REFRESH_MS) / 1000;
   const end = isOutdated ? now() : history.untilSeconds;
-  return domainStrip(history, { start: end - period, end });
+  const start = Math.max(end - period, Math.min(oldestRecord(), end - SHORTEST_PERIOD));
+  return domainStrip(history, { start, end, isShortened: start > end - period });
+}
+
+/** The time at which all strips of a young site begin. Dropped records are older than any period. */
+function oldestRecord() {
+  const all = [...histories.values()];
+  if (all.some(({ isTruncated }) => isTruncated)) return 0;
+  const firsts = all.flatMap(({ changes, annotations }) => [...changes.slice(0, 1), ...annotations.slice(0, 1)]);
+  return Math.min(...firsts.map(({ atSeconds }) => atSeconds));
 }
 
 function controls() {

@@ -6,7 +6,7 @@ import { duration, elapsed, timestamp } from "./time.js";
 
 /** @import { DomainHistoryView, UrlState } from "./schema.js" */
 
-/** @typedef {{start: number, end: number}} Period */
+/** @typedef {{start: number, end: number, isShortened?: boolean}} Period */
 /** @typedef {Period & {kind: keyof typeof LABELS, text: string}} Entry A state, or an annotation without a length. */
 
 const LABELS = {
@@ -89,6 +89,7 @@ function summary({ outages, changes, isTruncated }, states, period) {
   return [
     down.length ? `${counted(down.length, "outage")}, down for ${elapsed(total(down))}` : withoutOutage,
     unknown > 0 && `, unknown for ${elapsed(unknown)}`,
+    period.isShortened && `. No records before ${minute(period.start)}`,
     isTruncated && first > period.start && `. Changes before ${minute(first)} were dropped`,
   ];
 }

@@ -1,5 +1,8 @@
 // Formats and sorts names and numbers.
 
+/** The start of a build's name, as in `model/builds.py`. */
+const BUILD_PREFIX = "127.0.0.2:0/";
+
 /** `1 node`, `2 nodes`. @param {number} count @param {string} noun */
 export function counted(count, noun) {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
@@ -22,6 +25,11 @@ export function imageParts(image) {
   const [name = "", digest] = image.split("@");
   const [, repository = name, tag = digest ? "" : "latest"] = /^(.*):([^:/]+)$/.exec(name) ?? [];
   return { repository, tag };
+}
+
+/** The text with each build named as in plans: `build shop/web:TAG`. @param {string} text */
+export function readableImages(text) {
+  return text.replaceAll(BUILD_PREFIX, "build ");
 }
 
 /** The tag of an image reference, or the start of its digest if it has no tag. @param {string} image */

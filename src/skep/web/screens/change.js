@@ -7,7 +7,7 @@ import { Review } from "../actions/review.js";
 import { pathOf } from "../actions/target.js";
 import { ApiError, get, send } from "../core/api.js";
 import { h, loadStyles, VERBATIM } from "../core/dom.js";
-import { imageParts } from "../core/format.js";
+import { imageParts, readableImages } from "../core/format.js";
 import { emptyState } from "../core/parts.js";
 import { go, href, query, setBreadcrumbs } from "../core/router.js";
 import { store } from "../core/store.js";
@@ -55,7 +55,11 @@ function serviceRow({ name, image, count: before }) {
     "tr",
     null,
     h("th", { scope: "row" }, name),
-    h("td", null, h("div", { class: "change-image" }, h("code", { class: "dim" }, `${repository}:`), tag)),
+    h(
+      "td",
+      null,
+      h("div", { class: "change-image" }, h("code", { class: "dim" }, `${readableImages(repository)}:`), tag),
+    ),
     h("td", null, before === null ? h("span", { class: "dim" }, "no count") : count),
   );
   /** @returns {ServiceChangeBody} An empty tag keeps the image. */

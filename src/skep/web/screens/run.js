@@ -4,7 +4,7 @@ import { actionButton } from "../actions/buttons.js";
 import { LogList } from "../console/logs/list.js";
 import { ApiError, stream, whileVisible } from "../core/api.js";
 import { h, loadStyles, patch } from "../core/dom.js";
-import { capitalized } from "../core/format.js";
+import { capitalized, readableImages } from "../core/format.js";
 import { message } from "../core/messages.js";
 import { emptyState, link } from "../core/parts.js";
 import { href, setBreadcrumbs } from "../core/router.js";
@@ -78,7 +78,7 @@ function details(run) {
     Service: link("workload", run.workload),
     "Exit code": run.exitCode !== null && `${run.exitCode}`,
     Program: run.program && h("code", null, run.program),
-    Image: run.image && h("code", null, run.image),
+    Image: run.image && h("code", null, readableImages(run.image)),
     Node: run.node,
     "Started by": !run.dueSeconds && run.who,
     Reason: run.why,

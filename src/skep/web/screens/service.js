@@ -1,7 +1,7 @@
 // The screen of a service: its status, replicas, runs, charts, ports and releases.
 
 import { h } from "../core/dom.js";
-import { counted } from "../core/format.js";
+import { counted, readableImages } from "../core/format.js";
 import { builds, describeReplicas, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
@@ -52,7 +52,7 @@ export function render(name, signal) {
         breadcrumbs: [...(stack ? [{ label: stack, href: href("stack", stack) }] : []), { label: name }],
         badge: readyCount("workload", name),
         facts: [
-          h("code", null, service.image),
+          h("code", null, readableImages(service.image)),
           build && ["build ", h("code", null, build)],
           schedule ? "on a schedule" : mode,
           cluster && `cluster ${cluster}`,
@@ -80,5 +80,5 @@ export function render(name, signal) {
 function progress(service, replicas) {
   const old = replicas.filter((replica) => replica.state === "old").length;
   if (old === 0) return "";
-  return `${counted(old, "replica")} still on ${service.previousImage || "an earlier release"}`;
+  return `${counted(old, "replica")} still on ${readableImages(service.previousImage) || "an earlier release"}`;
 }

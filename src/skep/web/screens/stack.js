@@ -1,7 +1,7 @@
 // The screen of a stack: its status, services, ports and deploys.
 
 import { h } from "../core/dom.js";
-import { byName, counted } from "../core/format.js";
+import { byName, counted, readableImages } from "../core/format.js";
 import { message } from "../core/messages.js";
 import { builds, outageSign, readyCount } from "../core/parts.js";
 import { RESOURCES, useCell } from "../core/resources.js";
@@ -32,7 +32,11 @@ const SERVICES = {
     { title: "Service", cell: nameLink },
     { title: "Ready", class: "num", cell: readyCell },
     { title: "State", class: "state", cell: state },
-    { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
+    {
+      title: "Image",
+      class: "name dim",
+      cell: (row) => row.service && h("code", null, readableImages(row.service.image)),
+    },
     { title: "Build", class: "dim labelled", optional: true, cell: ({ service }) => service && buildCell(service) },
     ...RESOURCES.map((resource) => ({
       title: resource.label,

@@ -2,7 +2,7 @@
 
 import { actionButton } from "../../actions/buttons.js";
 import { h, icon } from "../../core/dom.js";
-import { counted } from "../../core/format.js";
+import { counted, readableImages } from "../../core/format.js";
 import { message } from "../../core/messages.js";
 import { link } from "../../core/parts.js";
 import { store } from "../../core/store.js";
@@ -82,7 +82,7 @@ function result(revision, isNewest, { kind, name }) {
  * @returns {Child}
  */
 function changes(revision, previous) {
-  const lines = revision.changed.map((text) => h("p", null, text.replaceAll(" -> ", " → ")));
+  const lines = revision.changed.map((text) => h("p", null, readableImages(text).replaceAll(" -> ", " → ")));
   if (lines.length === 0) return h("p", null, describeUnchanged(revision, previous));
   const rest = lines.splice(CHANGES_SHOWN);
   return [lines, rest.length > 0 && h("details", null, h("summary", null, counted(rest.length, "more change")), rest)];
@@ -96,7 +96,7 @@ function describeUnchanged({ removed, generation, image }, previous) {
   if (removed) return "Deleted";
   if (previous && !previous.removed) return "Same spec, applied again";
   const origin = previous || generation === 1 ? "Created" : "Oldest kept revision";
-  return image ? `${origin} with ${image}` : origin;
+  return image ? `${origin} with ${readableImages(image)}` : origin;
 }
 
 /** @param {RevisionView} revision */

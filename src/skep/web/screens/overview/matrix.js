@@ -1,7 +1,7 @@
 // A table of services and nodes, with a square for each replica. A change redraws only its rows.
 
 import { h, keep, patch } from "../../core/dom.js";
-import { imageTag } from "../../core/format.js";
+import { imageTag, readableImages } from "../../core/format.js";
 import { builds, link, nameInStack, outageSign, readyCount } from "../../core/parts.js";
 import { RESOURCES, useCell } from "../../core/resources.js";
 import { href } from "../../core/router.js";
@@ -146,7 +146,7 @@ export class Matrix {
     const tags = before && before !== after ? `${before} → ${after}` : after;
     const name = image && `${/([^/:@]*)[^/]*$/.exec(image)?.[1]}:`;
     const build = builds(service, SHORT_BUILD);
-    const title = [image, builds(service)].filter(Boolean).join(", build ");
+    const title = [readableImages(image), builds(service)].filter(Boolean).join(", build ");
     row.className = isNotable(service) ? "notable" : "";
     patch(
       row,
