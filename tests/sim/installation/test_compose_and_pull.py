@@ -81,8 +81,7 @@ def pull(laptop: Laptop, mode: Pull) -> list[str]:
 def test_a_pull_rolls_out_a_moved_tag_and_is_no_change_by_hand(laptop: Laptop, mode: Pull) -> None:
     old = publish(laptop, "a")
     laptop.release(1)
-    idle = StacksPlan([], has_work=False, generations={"shop": 1})
-    assert plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)) == idle
+    assert plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)) == StacksPlan([], has_work=False)
     new = publish(laptop, "b")
     assert (laptop.install(), digest(laptop)) == ([], old)
     plan = "\n".join(plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)).lines)

@@ -152,8 +152,7 @@ def test_a_stack_follows_its_network_and_a_second_run_does_nothing(laptop: Lapto
     laptop.restart_server()
     assert laptop.install() == []
     laptop.run(laptop.project.settle())
-    generations = {"app": 1, "proxy": 1, "wiki": 1}
-    assert plan_stacks(laptop, laptop.read()) == StacksPlan([], has_work=False, generations=generations)
+    assert plan_stacks(laptop, laptop.read()) == StacksPlan([], has_work=False)
 
 
 def test_stacks_that_need_each_other_share_a_request(laptop: Laptop) -> None:
