@@ -403,7 +403,7 @@ def _warn_if_stopped(views: Iterable[View]) -> None:
 def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, View]) -> None:
     """Warn of objects that are Degraded, or whose backups or data need attention.
 
-    A service that runs without its data fails no wait, because no deploy can mend that.
+    A service that runs without its data fails no wait, because no deploy can fix that.
     """
     for goal in wanted:
         view = views[goal.key]

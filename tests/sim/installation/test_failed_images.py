@@ -85,6 +85,6 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
 
     again = replace(changed, builds_again=True)
     assert "shop/web is built first" in str(plan_stacks(laptop, laptop.read(), again).lines)
-    record_build(laptop, "mended")
+    record_build(laptop, "fixed")
     deliver_stacks(laptop, laptop.read(), again)
-    assert laptop.image() == "web:mended"
+    assert laptop.image() == "web:fixed"

@@ -177,7 +177,7 @@ def test_the_folders_own_files_are_no_change_by_hand(laptop: Laptop) -> None:
     assert (laptop.plan(), laptop.install()) == ("", [])
 
 
-def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Laptop) -> None:
+def test_a_failed_deploy_fails_each_run_until_the_folder_is_fixed(laptop: Laptop) -> None:
     make_old(laptop.folder)  # which leaves the rollback to the user
     laptop.release(1)
     laptop.project.sim.world.mark_bad("web:2")

@@ -44,7 +44,7 @@ def restore(
     data goes into a new volume, and no service is touched.
 
     Replacing data needs --yes, or your answer on a terminal. skep first reads the backup, saves the
-    present data, and reads that back. If a damaged or read-only repository cannot save it, --no-save gives it up.
+    current data, and reads that back. If a damaged or read-only repository cannot save it, --no-save gives it up.
 
     \b
     Examples:

@@ -137,7 +137,7 @@ class Handover:
     def plan(self, client: Client | None, stacks: Sequence[FolderStack]) -> SourcePlan:
         """Describe what the install does to the source.
 
-        No error of the server ends the plan, since the install may mend that first.
+        No error of the server ends the plan, since the install may fix that first.
         """
         try:
             view = source_of(client) if client else None

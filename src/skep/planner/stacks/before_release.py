@@ -199,7 +199,7 @@ def unsaved_note(stack: str) -> str:
 
 
 def settles_data(transfer: StackTransfer, rollback: Revision, contents: StackContents) -> bool:
-    """Whether a user has answered a rollback's notice: with a restore, or with a backup of the present data.
+    """Whether a user has answered a rollback's notice: with a restore, or with a backup of the current data.
 
     A restore of some services counts only if the stack, which has these `contents`, has databases and it fills all.
     """
