@@ -57,7 +57,8 @@ LOAD = (
 has nft || ! has apt-get || add_packages nftables
 has nft || fail "nft is missing: install nftables"
 printf %s "$rules" >$run/firewall.nft
-nft -f $run/firewall.nft
+# The first error is the cause. Without support in the kernel, each further line of the file adds another.
+errors=$(nft -f $run/firewall.nft 2>&1) || fail "nft: $(printf %s "$errors" | sed 's/.*Error: //; q')"
 """
 )
 """Loads `$rules` into the kernel."""
