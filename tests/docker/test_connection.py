@@ -21,6 +21,13 @@ async def test_an_engine_that_is_not_there_is_unavailable_and_named(tmp_path: Pa
     await engine.close()
 
 
+async def test_asking_a_lost_engine_for_its_version_is_unavailable(tmp_path: Path) -> None:
+    wire = Connection(f"unix://{tmp_path}/none.sock")
+    with pytest.raises(UnavailableError, match="could not ask for the API version"):
+        await wire.version()
+    await wire.close()
+
+
 @pytest.mark.parametrize(
     ("endpoint", "told"),
     [

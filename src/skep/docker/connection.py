@@ -296,6 +296,11 @@ class Connection:
         self._route = None
 
     async def version(self) -> str:
+        """The API version of the requests. Connects if that is not known yet."""
+        async with self._translating_errors(Request("ask for the API version", "GET", "version")):
+            return await self._agreed_version()
+
+    async def _agreed_version(self) -> str:
         """The API version, negotiated on the first call and after each connection failure.
 
         Concurrent callers share one failure, so that an unreachable engine costs only one timeout.
@@ -338,8 +343,7 @@ class Connection:
 
     async def is_classic(self) -> bool:
         """Whether the endpoint is a classic Swarm manager. Connects if that is not known yet (semantics.md 5.4)."""
-        async with self._translating_errors(Request("ask for the API version", "GET", "version")):
-            await self.version()
+        await self.version()
         return self.classic
 
     def _open_pool(self) -> tuple[aiohttp.ClientSession, Route]:
@@ -446,7 +450,7 @@ class Connection:
         data = request.data
         sent = data if data is None or isinstance(data, bytes) else timer.sent(data)
         async with self._translating_errors(request), AsyncExitStack() as stack:
-            await self.version()
+            await self._agreed_version()
             async with timer.waiting():
                 response = await stack.enter_async_context(self._response(replace(request, data=sent)))
             yield timer.received(response.content.iter_any())
@@ -458,7 +462,7 @@ class Connection:
             self._translating_errors(Request(what, "POST", path)),
             asyncio.timeout(ACT_TIMEOUT_S),
         ):
-            target = f"/v{await self.version()}/{path}"
+            target = f"/v{await self._agreed_version()}/{path}"
             route = self._open_pool()[1]
             with ExitStack() as on_error:
                 stream = on_error.enter_context(closing(await route.dial()))
@@ -471,7 +475,7 @@ class Connection:
 
     async def _call(self, request: Request, timeout_s: float, lane: Lane) -> bytes | bytearray:
         async with self._slots[lane], self._translating_errors(request):
-            await self.version()
+            await self._agreed_version()
             async with asyncio.timeout(timeout_s), self._response(request) as response:
                 return await read_within(response, request.bytes_max)
 
