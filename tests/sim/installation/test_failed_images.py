@@ -84,7 +84,9 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
     assert laptop.image() == "web:good"
 
     again = replace(changed, builds_again=True)
-    assert "shop/web is built first" in str(plan_stacks(laptop, laptop.read(), again).lines)
+    plan = str(plan_stacks(laptop, laptop.read(), again).lines)
+    assert "shop/web is built first" in plan
+    assert "-> a new build, or build shop/web:" in plan
     record_build(laptop, "fixed")
     deliver_stacks(laptop, laptop.read(), again)
     assert laptop.image() == "web:fixed"

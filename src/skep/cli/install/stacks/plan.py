@@ -145,8 +145,6 @@ def _changes(stack: FolderStack, plan: DeployEffects, options: StackOptions) -> 
     builds = stack.stack.builds if options.builds_again else ()
     failed = (build.name for build in builds if f"{build.stack}_{build.service}" in plan.failed_before)
     notes = as_notes(f"{name} is built first, so the failed build returns only if it is unchanged" for name in failed)
-    if plan.may_change_image and not notes and any(build.record for build in builds) and not plan.is_blocked:
-        notes = as_notes(["this plan has the recorded builds. A changed source gets a new one first"])
     older = [INDENT + _OLDER_PLAN] if plan.has_old_defaults else []
     return [*plan.lines(), *_lines(notes), *older]
 

@@ -16,6 +16,7 @@ from skep.cli.stack_reader import located
 from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, rollback_detail, shown_state, stopped_services
 from skep.cli.wait import Goal, goals
+from skep.model.builds import readable
 from skep.model.delivery import DeliveryView
 from skep.model.remarks import Remark, Severity
 from skep.model.risks import Road, Sender
@@ -134,7 +135,9 @@ class StackServer:
             if any(is_refused_for(error, field) for field in _NEWER_FIELDS):
                 raise OlderServerError(str(error)) from error
             raise
-        return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+        builds = [build for stack in request for build in stack.stack.builds] if self.options.builds_again else []
+        rebuilt = {readable(build.image) for build in builds if build.record}
+        return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"), rebuilt)
 
     def apply(self, request: Sequence[FolderStack], generations: Mapping[str, int]) -> list[tuple[Goal, DeployEffects]]:
         """Deliver these stacks, unless one has left its entry in `generations`. The deploys go on afterwards."""
@@ -232,10 +235,13 @@ def _deployed_stack(view: View) -> DeployedStack:
     )
 
 
-def _effects(result: View) -> DeployEffects:
-    """Parse a plan or a change. The rows of orphans are left out: they name --prune, which an install lacks."""
+def _effects(result: View, rebuilt: Collection[str] = ()) -> DeployEffects:
+    """Parse a plan or a change. The rows of orphans are left out: they name --prune, which an install lacks.
+
+    rebuilt: the recorded builds that the command builds again before it deploys.
+    """
     plan = result["stack"]
-    services = [service for service in plan["services"] if service["change"] != "orphaned"]
+    services = [_with_new_build(service, rebuilt) for service in plan["services"] if service["change"] != "orphaned"]
     *rows, totals = plan_lines({**plan, "services": services, "remarks": ()})
     return DeployEffects(
         rows,
@@ -244,6 +250,17 @@ def _effects(result: View) -> DeployEffects:
         may_change_image=plan["unreachable"] or any(map(_has_new_image, services)),
         failed_before={service["name"] for service in services if service.get("failedIn")},
     )
+
+
+def _with_new_build(service: View, rebuilt: Collection[str]) -> View:
+    """A service's plan that does not promise a recorded build, if a new one may replace that."""
+
+    def shown(field: View) -> View:
+        if field.get("fileKey") != "image" or field["new"] not in rebuilt:
+            return field
+        return {**field, "new": f"a new build, or {field['new']} if nothing has changed"}
+
+    return {**service, "fields": [*map(shown, service["fields"])]}
 
 
 def _has_new_image(service: View) -> bool:
