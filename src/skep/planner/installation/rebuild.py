@@ -349,7 +349,7 @@ def fill_lines(fill: Fill, findings: RebuildFacts, now_s: float) -> Iterator[str
     """The backup with its age, and a line for each volume."""
     names = {node.id: node.name for node in findings.nodes}
     age = age_text(max(0.0, now_s - fill.time_s))
-    backup = f"{'set' if fill.backup else 'snapshot'} {fill.id[:ID_SHOWN]} of {time_text(fill.time_s)}"
+    backup = f"{'backup' if fill.backup else 'snapshot'} {fill.id[:ID_SHOWN]} of {time_text(fill.time_s)}"
     yield f"stack/{fill.stack}: {backup}, {age} old, from repository {fill.repository}"
     for volume, id in fill.nodes.items():
         part = next((part for part in fill.backup.parts if part.volume == volume), None) if fill.backup else None
