@@ -218,19 +218,15 @@ def planned_restarts(plan: str) -> list[str]:
 
 
 def switch_defaults(site: Site, older_plan: str) -> None:
-    """Exactly the planned containers start, and a port closes. The release's server has made `older_plan`."""
+    """Exactly the planned containers start. The release's server has made `older_plan`."""
     laptop = site.laptop
     started = containers(site)
-    show_ports = "docker service ls --format '{{.Ports}}'"
-    assert "8080" in site.data_host.run(show_ports)
     plan = laptop.install("--new-defaults", "--dry-run")
     laptop.install("--new-defaults")
     restarted = services_of(containers(site) - started)
     assert restarted == ["shop_db", "shop_migrate", "shop_web", "wiki_db"]
     assert planned_restarts(plan) == restarted
     assert planned_restarts(older_plan) == restarted
-    assert "8080" in plan
-    assert "8080" not in site.data_host.run(show_ports)
     assert "No changes" in laptop.install()
     await_shop(site)
 

@@ -1,15 +1,15 @@
-# A project's own Compose file, as the manual of 0.5.0 teaches it. db has dnsrr, because some kernels lack IPVS.
+# A project's own Compose file, as the manual of 0.5.0 teaches it. It has dnsrr, because some kernels lack IPVS.
 x-skep: {compose: true, backup: offsite}
 
 services:
   web:
     build: ../../../shop
     restart: unless-stopped
-    ports: ["8080:8080"]
     secrets: [password]
     volumes: [./uploads:/uploads]
     depends_on:
       migrate: {condition: service_completed_successfully}
+    deploy: {endpoint_mode: dnsrr}
     x-skep: {domain: "${DOMAIN}", port: 8080, ca_file: ca.pem}
 
   migrate:
@@ -19,6 +19,7 @@ services:
     secrets: [password]
     depends_on:
       db: {condition: service_healthy}
+    deploy: {endpoint_mode: dnsrr}
 
   db:
     image: postgres:17

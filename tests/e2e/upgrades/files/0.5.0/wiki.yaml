@@ -8,11 +8,12 @@ services:
     volumes: [uploads:/uploads]
     depends_on:
       migrate: {condition: service_completed_successfully}
+    deploy: {endpoint_mode: dnsrr}
 
   migrate:
     image: example/shop:1
     command: "true"
-    deploy: {restart_policy: {condition: none}}
+    deploy: {endpoint_mode: dnsrr, restart_policy: {condition: none}}
 
   db:
     image: postgres:17
