@@ -44,13 +44,17 @@ rm -f /etc/ssh/ssh_host_* /etc/apt/sources.list.d/*
 echo 'deb [trusted=yes] file:{REPOSITORY} ./' >/etc/apt/sources.list
 """
 
+_DPKG_OPTIONS = (
+    "--dpkgopt=force-unsafe-io",
+    *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "man", "locale")),
+)
+_CONFIGURE_HOOK = '--customize-hook=chroot "$1" sh -ec "$CONFIGURE"'
 _OPTIONS = (
     "--variant=minbase",
     f"--include={INSTALLED}",
-    "--dpkgopt=force-unsafe-io",
-    *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "man", "locale")),
+    *_DPKG_OPTIONS,
     '--customize-hook=cd "$FOLDER/apt" && APT_CONFIG=$MMDEBSTRAP_APT_CONFIG sh -ec "$FILL_REPOSITORY"',
-    '--customize-hook=chroot "$1" sh -ec "$CONFIGURE"',
+    _CONFIGURE_HOOK,
 )
 
 
@@ -105,6 +109,12 @@ def files(*packages: str) -> Path:
         _mmdebstrap("--variant=extract", f"--include={','.join(packages)}", RELEASE, str(folder / "root"))
 
     return cached(packages[0], (RELEASE, packages), extract) / "root"
+
+
+def install(tree: Path, packages: str, script: str) -> None:
+    """Install a server with the same users and other packages into a new folder, and run a shell script in it."""
+    options = ("--variant=minbase", f"--include=openssh-server,sudo,{packages}", *_DPKG_OPTIONS, _CONFIGURE_HOOK)
+    _mmdebstrap(*options, RELEASE, str(tree), CONFIGURE=_CONFIGURE + script)
 
 
 def _build(folder: Path) -> None:
