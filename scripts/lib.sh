@@ -225,6 +225,10 @@ missing_dev_packages() {
 
 missing_vm_packages() {
   has qemu-system-x86_64 || echo qemu-system-x86
+  missing_disk_packages
+}
+
+missing_disk_packages() {
   has mke2fs || echo e2fsprogs
 }
 

@@ -33,6 +33,7 @@ class Laptop:
     screen: str = ""
     """All that `call` has printed."""
     folder_name: str = NAME
+    command_limit_s: float = COMMAND_S
 
     @property
     def hosts(self) -> list[SshHost]:
@@ -86,7 +87,7 @@ class Laptop:
         began_s = time.monotonic()
         with self.start(*command, **variables) as process:
             try:
-                output, errors = process.communicate(text, COMMAND_S)
+                output, errors = process.communicate(text, self.command_limit_s)
             finally:
                 process.kill()
         print(f"$ {shlex.join(command)}    # {time.monotonic() - began_s:.0f} s\n{output}{errors}", flush=True)

@@ -92,6 +92,9 @@ def user_mode_host(network: SshHosts) -> Iterator[UserModeHost]:
         try:
             eventually(docker_state, "active", poll_s=3)
             yield host
+        except Exception:
+            print(host.call("journalctl --unit=skep --quiet").stdout)
+            raise
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(kernel.pid, signal.SIGKILL)
