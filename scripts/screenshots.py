@@ -28,8 +28,8 @@ IMAGES = Path(__file__).parents[1] / "docs" / "images"
 SCREENS = ("overview", "service/shop_db", "stack/shop", "data", "source")
 OTHER_DOMAIN = "www.example.test"
 SETTLE_MS = 3000
-CHARTED_S = 600
-"""Long enough for the charts to get two more samples."""
+CHARTED_S = 300
+"""Long enough for the charts to get another sample."""
 LIMITS = {"web": {"cpus": "1", "memory": "256M"}, "uploads": {"memory": "128M"}, "db": {"cpus": "2", "memory": "512M"}}
 
 
@@ -125,16 +125,16 @@ def main() -> None:
         deploy_from_git(site, server)
         with visiting(site) as customers:
             customers.await_served("2")
-            time.sleep(CHARTED_S)
-            admin.skep("stack", "backup", "shop", "--wait")
-            admin.skep("stack", "drill", "shop", "--wait")
-            with opened_page(admin) as page:
-                take_all(page)
-                write_shop(site, 3)
-                server.push(admin.folder, "Add gift cards")
-                show(page, "overview")
-                expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
-                take_top(admin)
+        admin.skep("stack", "backup", "shop", "--wait")
+        admin.skep("stack", "drill", "shop", "--wait")
+        time.sleep(CHARTED_S)
+        with opened_page(admin) as page:
+            take_all(page)
+            write_shop(site, 3)
+            server.push(admin.folder, "Add gift cards")
+            show(page, "overview")
+            expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
+            take_top(admin)
 
 
 if __name__ == "__main__":
