@@ -29,15 +29,15 @@ def test_the_readmes_example_is_installed_released_and_rolled_back(laptop: Lapto
         example = Example(laptop, outside)
         example.prepare()
         with phase("from bare hosts to an answer over HTTPS"):
-            example.install(without_virtual_ips(STACK.text))
+            output = example.install(without_virtual_ips(STACK.text))
             assert example.buy(1) == "1"
 
-        example.release("2")
+        output += example.release("2")
         assert example.buy(2) == "2"
         assert any(outside.bucket.glob("snapshots/*"))
 
         for command in DAILY_WORK:
-            example.type(command)
+            output += example.type(command)
         assert example.buy(3) == "1"
         example.check_purchases(1, 2, 3)
-        assert "warning" not in laptop.screen.lower()
+        assert "warning" not in output.lower()
