@@ -176,8 +176,8 @@ def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
 
 FOR_TESTS = "need docker.io client iptables iproute2 busybox-static age curl git openssl openssh-server"
 FOR_PARTS = (
-    "shellcheck etcd-server mmdebstrap vagrant chromium "
-    "fonts-inter fonts-dejavu-core libnss3-tools pebble pipx xfsprogs btrfs-progs npm docker-registry postgresql"
+    "shellcheck npm etcd-server mmdebstrap vagrant chromium "
+    "fonts-inter fonts-dejavu-core libnss3-tools pebble pipx xfsprogs btrfs-progs docker-registry postgresql"
 )
 
 
