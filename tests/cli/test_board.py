@@ -85,15 +85,18 @@ def test_a_failure_leaves_all_output_and_the_whole_last_state() -> None:
         assert lines(terminal) == ["a: starting", "a warning", "web  0/1 Failed: exit", " code 3", "failed"]
 
 
-def test_a_small_screen_has_the_latest_rows_until_ctrl_c() -> None:
-    steps = """
+def test_a_small_screen_has_the_latest_rows_until_ctrl_c(tmp_path: Path) -> None:
+    drawn = tmp_path / "drawn"
+    steps = f"""
         for host in "abcdef":
             console.progress(host, "uploading the program")
         console.progress("a", "starting")
+        pathlib.Path({str(drawn)!r}).touch()
         time.sleep(600)
     """
     with start(steps, width=21, height=4) as terminal:
         terminal.until(lambda: lines(terminal) == ["a: starting", "f: uploading…", "and 4 more"])
+        terminal.until(drawn.exists)  # Ctrl-C within a redraw repeats the rows on purpose
         terminal.resize(80, 24)
         terminal.type("\x03")
         assert terminal.exit_code() == 130
