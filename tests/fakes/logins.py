@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from skep.cli.client import Client
-from skep.cli.install.servers import ServerLogins
+from skep.cli.install.logins import ServerLogins
 from skep.specs.endpoints import SshTarget
 
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 from skep import __version__
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import builds_of
+from skep.cli.install.logins import ServerLogins
 from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
 from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, reporting
-from skep.cli.install.servers import ServerLogins
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder

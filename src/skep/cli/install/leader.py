@@ -8,10 +8,11 @@ from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
+from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
-from skep.cli.install.servers import ServerLogins, announce_install, expect_servers, is_recorded, store_revocations
+from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions

@@ -9,9 +9,10 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import ancestry_warnings, announce_or_warn, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
+from skep.cli.install.logins import ServerLogins
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import pending_repositories
-from skep.cli.install.servers import SERVERS_PATH, ServerLogins
+from skep.cli.install.servers import SERVERS_PATH
 from skep.cli.install.source import source_of
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.deploys import deliver_stacks

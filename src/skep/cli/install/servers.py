@@ -1,20 +1,16 @@
-"""Logs in to the servers, and tells their leader about them.
+"""Tells the leader about the installation's servers.
 
 The leader learns that servers are about to change, which ones to expect afterwards, and whom they must refuse.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
-from skep.cli.find_server import installed_server
 from skep.cli.output import say
-from skep.cli.polling import poll, reject_stale
-from skep.cli.server_list import ServerList
-from skep.cli.ssh_client import SshClient
+from skep.cli.polling import poll
 from skep.model.defaults import Defaults
-from skep.specs.endpoints import SshTarget
 
 SERVERS_PATH = "/v1/installation/servers"
 REVOCATIONS = "/v1/revocations"
@@ -23,40 +19,6 @@ RESUME_SOURCE = "To follow the branch, check `skep source plan`, and run `skep s
 
 ANNOUNCE_S = 4.0
 """The timeout of the announcement. Without a leader, a server would hold the request for 20 s."""
-
-
-class ServerLogins:
-    """One SSH login for each server, which all clients share until `close`."""
-
-    def __init__(self) -> None:
-        self._clients: dict[frozenset[SshTarget], Client] = {}
-        self._logins: dict[SshTarget, SshClient] = {}
-        self._preferred: SshTarget | None = None
-
-    def close(self) -> None:
-        for login in self._logins.values():
-            login.close()
-
-    def begin(self, server: SshTarget) -> None:
-        """Start the login to a server, which later clients prefer. Neither waits nor raises."""
-        self._preferred = server
-        self._login(server).begin_login()
-
-    def client(self, servers: Sequence[SshTarget]) -> Client:
-        """The client for any of these servers. It accepts no stale response."""
-        key = frozenset(servers)
-        if key not in self._clients:
-            in_order = sorted(servers, key=lambda server: server != self._preferred)
-            client = ServerList([self._login(server) for server in in_order])
-            self._clients[key] = client
-            client.on_stale = reject_stale
-            client.announces_waits = False
-        return self._clients[key]
-
-    def _login(self, server: SshTarget) -> SshClient:
-        if server not in self._logins:
-            self._logins[server] = installed_server(server)
-        return self._logins[server]
 
 
 def announce_install(client: Client) -> None:
