@@ -293,7 +293,9 @@ class LocalCalls(Calls):
         if not holds(host.images, image) or (asked and asked != digest):
             return None
         id = _image_id(host, image)
-        return Image(id, (f"{name}@{digest}",) if digest else (), (), host.image_volumes.get(name, ()), (id,))
+        digests = (f"{name}@{digest}",) if digest else ()
+        variables = host.kernel.image_variables.get(id, {})
+        return Image(id, digests, (), host.image_volumes.get(name, ()), (id,), variables)
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())
@@ -307,6 +309,8 @@ class LocalCalls(Calls):
     async def import_image(self, image: str, tar: AsyncIterator[bytes], changes: Sequence[str]) -> str:
         data = b"".join([part async for part in tar])
         id = f"sha256:{sha256(data + repr(changes).encode()).hexdigest()}"
+        settings = (change.removeprefix("ENV ") for change in changes if change.startswith("ENV "))
+        self._net.kernel.image_variables[id] = dict(setting.split("=", 1) for setting in settings)
         await self._act("import image", lambda host: host.images.__setitem__(image, id))
         return id
 

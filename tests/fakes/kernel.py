@@ -101,6 +101,8 @@ class Kernel:
     probes: "FakeProbes | None" = None
     pull_error: str = ""
     """The registry's refusal in a task that lacks its image. Without it, Swarm hides that, as before Engine 29.7."""
+    image_variables: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The `ENV` of images, by ID, on whichever engine they are."""
 
     @contextmanager
     def deed(self, by_us: bool) -> Iterator[None]:

@@ -264,6 +264,7 @@ def read_network(answer: NetworkAnswer) -> Network:
 
 
 class _ImageSettings(Struct, rename="pascal"):
+    env: list[str] | None = None
     volumes: dict[str, Any] | None = None
 
 
@@ -320,11 +321,13 @@ def read_image(answer: ImageDetails) -> Image:
     """
     digests = tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>"))
     is_containerd = any(digest.endswith(f"@{answer.id}") for digest in digests)
-    volumes = tuple(answer.config.volumes or ()) if answer.config else ()
+    config = answer.config or _ImageSettings()
+    volumes = tuple(config.volumes or ())
+    variables = dict(entry.split("=", 1) for entry in config.env or () if "=" in entry)
     layers = tuple(answer.root_fs.layers or ()) if answer.root_fs else ()
     if is_containerd:
-        return Image(answer.id, (), digests, volumes, layers)
-    return Image(answer.id, digests, (), volumes, layers)
+        return Image(answer.id, (), digests, volumes, layers, variables)
+    return Image(answer.id, digests, (), volumes, layers, variables)
 
 
 class ImageAnswer(Struct, rename="pascal"):

@@ -281,6 +281,7 @@ class Image:
 
     `unconfirmed` are the digests of the containerd image store, which also gives one to built and loaded images.
     `volumes` are the paths of its `VOLUME` instructions. `layers` hash its files, and are the same in both stores.
+    `variables` are those of its `ENV` instructions, and may hold a password.
     """
 
     id: str
@@ -288,6 +289,7 @@ class Image:
     unconfirmed: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
     layers: tuple[str, ...] = field(default=(), compare=False)
+    variables: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def is_built(self) -> bool:
