@@ -63,6 +63,10 @@ class RefusedError(SkepError):
     """The request is valid but would do harm. Nothing was changed."""
 
 
+class NoRoomError(RefusedError):
+    """The work would fill a disk, and has not begun. The message says how to make room."""
+
+
 class NotFoundError(SkepError):
     """The named object does not exist."""
 

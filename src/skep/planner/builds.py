@@ -65,6 +65,7 @@ class CopyFailure:
     """The failed attempts in a row to copy one build to one node, or to load it. Times are monotonic.
 
     is_hurried: a user has asked for another attempt, which has not ended yet.
+    lacks_room: skep has refused the copy, which would fill the disk. The error says how to make room.
     """
 
     error: str
@@ -72,17 +73,22 @@ class CopyFailure:
     last_s: float
     attempts: int = 1
     is_hurried: bool = False
+    lacks_room: bool = False
+
+    @property
+    def is_disk_full(self) -> bool:
+        return self.lacks_room or is_out_of_space(self.error)
 
     @property
     def is_lasting(self) -> bool:
-        return is_out_of_space(self.error) or self.last_s - self.since_s >= FAILING_S
+        return self.is_disk_full or self.last_s - self.since_s >= FAILING_S
 
     @property
     def next_s(self) -> float:
-        """The time of the next attempt. Each one fills a full disk to the brim, so those are the rarest."""
+        """The time of the next attempt. Each one may fill a full disk to the brim, so those are the rarest."""
         if self.is_hurried:
             return self.last_s
-        if is_out_of_space(self.error):
+        if self.is_disk_full:
             return self.last_s + RETRY_MAX_S
         return self.last_s + min(RETRY_MAX_S, max(RETRY_MIN_S, (self.last_s - self.since_s) / 2))
 
@@ -141,11 +147,11 @@ class Spread:
         return replace(self, holdings=tuple(counted))
 
 
-def after_failure(before: CopyFailure | None, error: str, now_s: float) -> CopyFailure:
+def after_failure(before: CopyFailure | None, error: str, now_s: float, *, lacks_room: bool = False) -> CopyFailure:
     """The record of a copy whose attempt has just failed."""
     if before is None:
-        return CopyFailure(error, now_s, now_s)
-    return CopyFailure(error, before.since_s, now_s, before.attempts + 1)
+        return CopyFailure(error, now_s, now_s, lacks_room=lacks_room)
+    return CopyFailure(error, before.since_s, now_s, before.attempts + 1, lacks_room=lacks_room)
 
 
 def builds_in(spec: Spec) -> dict[str, str]:
@@ -251,7 +257,7 @@ def problems(spread: Spread, build: str, before: Mapping[str, ProblemView]) -> I
             cluster,
             error=failure.error,
             advice=_way_to_copy(spread, node, failure),
-            command=f"skep cluster clean {cluster}" if is_out_of_space(failure.error) else "",
+            command=f"skep cluster clean {cluster}" if failure.is_disk_full else "",
             nodes=(subject,),
         )
 
@@ -273,6 +279,8 @@ def _absence(spread: Spread, build: str) -> str:
 
 
 def _way_to_copy(spread: Spread, node: Node, failure: CopyFailure) -> str:
+    if failure.lacks_room:
+        return f"To go on without this node, run `skep node drain {node.name}`"
     if is_out_of_space(failure.error):
         return f"Make room with `skep cluster clean {spread.cluster}`, or run `skep node drain {node.name}`"
     return f"Check that `skep install` reaches the hosts, or run `skep node drain {node.name}`"

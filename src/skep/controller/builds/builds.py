@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.builds.copies import ClusterCopies, EngineOf
+from skep.controller.builds.room import Room, UncheckedRoom
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
@@ -64,6 +65,7 @@ class Builds:
         self.backup_records = Documents(parts.store, BUILD_BACKUPS_PATH, BuildBackupRecord, is_disposable=True)
         self.loading: set[str] = set()
         self.load_failures: dict[str, CopyFailure] = {}
+        self.room: Room = UncheckedRoom()
         self.alarm = Alarm(parts.clock)
         self._copies: dict[str, ClusterCopies] = {}
         self._waiting: dict[Key, int] = {}
@@ -73,7 +75,14 @@ class Builds:
         if cluster not in self._copies:
             parts = self.parts
             self._copies[cluster] = ClusterCopies(
-                cluster, parts.clusters, parts.engine_of, parts.supervisor, parts.event_log, parts.clock, self.wake
+                cluster,
+                parts.clusters,
+                parts.engine_of,
+                parts.supervisor,
+                parts.event_log,
+                parts.clock,
+                self.room,
+                self.wake,
             )
         return self._copies[cluster]
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
+from skep.controller.builds.room import Room
 from skep.controller.builds.streams import load_checked
 from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
@@ -14,7 +15,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.model.builds import is_build, readable
 from skep.model.engine import Node
-from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError
+from skep.model.errors import NoRoomError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.builds import CopyFailure, Holding, Spread, after_failure
 from skep.ports import Clock, Engine
@@ -53,6 +54,7 @@ class ClusterCopies:
         supervisor: Supervisor,
         event_log: EventLog,
         clock: Clock,
+        room: Room,
         on_end: Callable[[], None],
     ) -> None:
         self._cluster = cluster
@@ -61,6 +63,7 @@ class ClusterCopies:
         self._supervisor = supervisor
         self._event_log = event_log
         self._clock = clock
+        self._room = room
         self._on_end = on_end
         self._up: dict[str, Node] = {}
         self._down: list[str] = []
@@ -187,6 +190,7 @@ class ClusterCopies:
         """Copy once, and note the result."""
         key = (node.id, build)
         error = ""
+        lacks_room = False
         with self._supervisor.guard(COPIES, node.name) as attempt:
             try:
                 await self._copy_if_lacking(node, build)
@@ -194,11 +198,12 @@ class ClusterCopies:
                 raise
             except SkepError as failure:
                 error = str(failure)
+                lacks_room = isinstance(failure, NoRoomError)
         error = error or attempt.error
         del self._copies[key]
         before = self._failures.pop(key, None)
         if error:
-            self._failures[key] = after_failure(before, error, self._clock.monotonic_s())
+            self._failures[key] = after_failure(before, error, self._clock.monotonic_s(), lacks_room=lacks_room)
         if error and before is None:
             log.warning("cannot copy a build", build=build, node=node.name, error=error)
         self._on_end()
@@ -212,7 +217,11 @@ class ClusterCopies:
         source = self._source_of(node, build)
         id = self._tags[source.id].ids.get(build, build)
         # The tags of one image take turns, so that only the first one is streamed.
-        async with self._image_locks.setdefault((node.id, id), asyncio.Lock()), self._copy_slots:
+        async with (
+            self._image_locks.setdefault((node.id, id), asyncio.Lock()),
+            self._room.for_copy(self._cluster, source, node, build),
+            self._copy_slots,
+        ):
             source = self._source_of(node, build)  # the first choice may have gone down meanwhile
             await self._copy(source, node, build)
         holding = await self._read(node, float("inf"))

@@ -78,7 +78,8 @@ class BuildLoader:
             if lacking.isdisjoint(saved.images):
                 continue
             try:
-                await self._archives.load(cluster, node, origin.repository, saved)
+                async with self._builds.room.for_archive(cluster, node, saved.images[0]):
+                    await self._archives.load(cluster, node, origin.repository, saved)
             except RejectedError as error:
                 errors.append(error)
                 await self._archives.sweep(cluster, [node])
