@@ -1,145 +1,217 @@
-"""From a changed line to the new version's answers on three hosts: `skep deploy`, against Docker by hand.
+"""From a changed line to its answer over HTTPS: `skep deploy`, against a build, a registry and `docker stack deploy`.
 
-Run with `.venv/bin/python -m bench.builds [ROUNDS] [--megabytes N]`. Both sides build the same Dockerfile, whose base
-has 100 MB of random data, and update a global service with Docker's default pace. By hand, the laptop runs
-`docker build` on an Engine of its own, `docker save | ssh docker load` for all hosts at once, and
-`docker stack deploy` through SSH. Each side starts with a release that is not timed, so its cache is warm.
+Run with `.venv/bin/python -m bench.builds [ROUNDS] [--tasks N]`. Three managers run the README's application once for
+each side, behind the same proxies, with equal health checks. Its image has a layer of random data before the code.
+Each series begins with a release that is not timed. Each release begins when the hosts are at rest.
 
-The memory is the highest peak of any server's resident set: after these releases, and after one of an image with
-1 GB more. Exits 1 when a limit is missed.
+1. An image of 500 MB, without backups. By hand, the laptop builds on an Engine of its own, pushes to Debian's
+   docker-registry, and runs `docker -H ssh://… stack deploy`. Only the application's host pulls, but skep fills all.
+2. The same with a backup before each release. By hand, that is `pg_dumpall`, and one run of restic for the dump and
+   the uploads, which it does not freeze. Both sides use one S3 server.
+3. skep alone, with an image of 1 GB against one of 100 MB. The memory is the highest peak of any server.
+
+`--tasks` limits the run to the first of these. Exits 1 when a limit is missed.
 """
 
-import contextlib
-import http.client
-import os
-import statistics
+import compileall
+import json
 import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
+from typing import Any
 
 from tests.e2e.laptop import Laptop
-from tests.engines.ssh_hosts import SshHost
+from tests.e2e.site.application import build_base
+from tests.e2e.site.installation import DOMAIN, FILES
+from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, internet
+from tests.e2e.site.readme import STACK, Example
+from tests.e2e.site.test_readme import without_virtual_ips
+from tests.engines import real_registry
+from tests.engines.git import commit
 
 from bench import site
 from bench.install import HOSTS
 from bench.lab import MeasurementError, timed, until
+from bench.laptop import medians
 from bench.rebuild import peak_mb
 from bench.table import Row
-from skep.docker.node_image import Entry, example_entries
+from skep.installation.program import PACKAGE
+from skep.model.domains import PROXY_NETWORK
+from skep.model.restic import HELPER_IMAGE
+from skep.model.routers import implied_labels
+from skep.model.stack import ServiceOptions
 
-ROUNDS, BASE_MB, LARGE_MB = 5, 100, 1000
-RATIO_MAX, GROWTH_MAX = 1.25, 1.10
-SKEP_PORT, HAND_PORT = 8081, 8082
+ROUNDS, TASKS = 5, 3
+SMALL_MB, USUAL_MB, LARGE_MB = 100, 500, 1000
+BASE_MB = 30
+"""About the size of the image without its random data."""
+REGISTRY_RATIO_MAX, BACKUP_RATIO_MAX, GROWTH_MAX = 1.2, 1.5, 1.1
+ASK_S = 0.1
+REST_S = 4.0
+LIMIT_S = 600.0
 
-BASE_IMAGE = "example/runtime:1"
-DOCKERFILE = f"""\
-FROM {BASE_IMAGE}
-COPY index.html /www/
-CMD ["httpd", "-f", "-p", "8080", "-h", "/www"]
+HAND_DOMAIN = "hand.example.test"
+RESTIC = (
+    "docker run --rm --volume=hand_dumps:/hand/dumps:ro --volume=hand_uploads:/hand/uploads:ro --volume=cache:/cache "
+    f"--env=RESTIC_PASSWORD=hand --env=AWS_ACCESS_KEY_ID={S3_USER} --env=AWS_SECRET_ACCESS_KEY={S3_KEY} "
+    f"{HELPER_IMAGE} --repo=s3:{S3_URL}/hand --cache-dir=/cache"
+)
+BACK_UP = (
+    "docker exec $(docker ps --quiet --filter name=hand_db) pg_dumpall -U postgres "
+    f">/var/lib/docker/volumes/hand_dumps/_data/dump && {RESTIC} backup --quiet --host=hand /hand"
+)
+WORK = """
+docker volume ls --quiet --filter name=skep-scratch
+docker service inspect --format '{{.Spec.Name}} {{json .UpdateStatus}}' $(docker service ls --quiet) 2>&1 |
+    grep -E '^skep-|"updating"' || true
 """
-STACK = """\
-services:
-  web:
-    {origin}
-    stop_signal: SIGKILL
-    ports: [{{target: 8080, published: {port}, mode: host}}]
-    deploy: {{mode: global, endpoint_mode: dnsrr}}
-"""
-BY_HAND = """
-image=hand/web:$1
-shift
-docker build --quiet --tag "$image" ../shop
-for host; do
-    docker save "$image" | ssh "admin@$host" sudo docker load &
-    copies="$copies $!"
-done
-for copy in $copies; do wait "$copy"; done
-ssh "admin@$1" sudo docker stack deploy --detach --resolve-image=never --compose-file=- hand
-"""
+"""Prints nothing on a host at rest."""
 
 
-def source(computer: Laptop) -> Path:
-    """The folder with the Dockerfile."""
-    return computer.network.home / "shop"
+def readme_stack(*, has_backup: bool) -> dict[str, Any]:
+    """The README's file, for hosts without IPVS."""
+    stack: dict[str, Any] = json.loads(without_virtual_ips(STACK.text).replace("example.org", "example.test"))
+    if not has_backup:
+        del stack["x-skep"]["backup"]
+        del stack["services"]["db"]["x-skep"]
+    return stack
 
 
-def set_up(computer: Laptop) -> None:
-    """Install three hosts. The registry and the laptop's Engine have the base image."""
-    network = computer.network
-    filling = network.folder / "filling"
-    filling.write_bytes(os.urandom(BASE_MB * 1_000_000))
-    entries = [*example_entries(), Entry("filling", filling)]
-    network.hub.publish(network.engine.import_image(BASE_IMAGE, entries, "ENV PATH=/usr/bin:/bin"))
-    source(computer).mkdir()
-    (source(computer) / "Dockerfile").write_text(DOCKERFILE)
-    computer.add_buildx()
+def hand_stack(image: str, hostname: str) -> dict[str, Any]:
+    """The same for Docker, with what skep would add."""
+    services = readme_stack(has_backup=False)["services"]
+    for service in services.values():
+        service["healthcheck"] |= {"start_period": "5m", "start_interval": "2s"}
+        service["deploy"]["placement"] = {"constraints": [f"node.hostname == {hostname}"]}
+        service["volumes"] = [mount.removeprefix("./") for mount in service["volumes"]]
+    web = services["web"]
+    del web["build"], web["x-skep"]
+    web |= {"image": image, "networks": ["default", PROXY_NETWORK]}
+    web["deploy"]["labels"] = implied_labels("hand_web", ServiceOptions(domains=(HAND_DOMAIN,), port=8080))
+    return {"services": services, "volumes": {"db": {}, "uploads": {}}, "networks": {PROXY_NETWORK: {"external": True}}}
+
+
+class Releases:
+    """Both sides' releases of one source."""
+
+    def __init__(self, example: Example) -> None:
+        self._example = example
+        self._laptop = example.laptop
+        self._hand_host = example.laptop.hosts[-1]
+        self._has_backup = False
+
+    def set_size(self, megabytes: int) -> None:
+        base, *code = (FILES / "readme" / "Dockerfile").read_text().splitlines()
+        filling = f"RUN head -c {(megabytes - BASE_MB) * 1_000_000} /dev/urandom >/large"
+        (self._example.source / "Dockerfile").write_text("\n".join([base, filling, *code, "COPY line /www/\n"]))
+
+    def add_backups(self) -> None:
+        self._has_backup = True
+        self._laptop.write(STACK.path, json.dumps(readme_stack(has_backup=True)))
+        self._laptop.skep("deploy", "shop", "--yes")
+        self._hand_host.run(f"{RESTIC} init")
+
+    def with_skep(self) -> float:
+        return self._time_to_answer(DOMAIN, lambda _: self._run("skep", "deploy", "shop", "--yes"))
+
+    def by_hand(self) -> float:
+        return self._time_to_answer(HAND_DOMAIN, self._push_and_deploy)
+
+    def _push_and_deploy(self, line: str) -> None:
+        image = f"{real_registry.ADDRESS}/hand/web:{line}"
+        login = f"root@{self._hand_host.address}"
+        engine = {"DOCKER_HOST": self._laptop.network.engine.endpoint}
+        self._run("docker", "build", "--quiet", "--tag", image, "../shop", **engine)
+        self._run("docker", "push", "--quiet", image, **engine)
+        if self._has_backup:
+            self._run("ssh", login, BACK_UP)
+        stack = json.dumps(hand_stack(image, self._hand_host.name))
+        deploy = ("stack", "deploy", "--detach", "--resolve-image=changed", "--compose-file=-", "hand")
+        self._run("docker", "-H", f"ssh://{login}", *deploy, text=stack, DB_PASSWORD="hand")
+
+    def _run(self, *command: str, **options: str) -> None:
+        if (done := self._laptop.call(*command, **options)).returncode:
+            raise MeasurementError(f"{' '.join(command)} has failed:\n{done.stderr}")
+
+    def _time_to_answer(self, domain: str, release: Callable[[str], None]) -> float:
+        """Commit a changed line, and return the seconds from the start of its release until the domain has it."""
+        line = f"v{time.time_ns()}"
+        (self._example.source / "line").write_text(line)
+        commit(self._example.source, line)
+        self._await_rest()
+        with ThreadPoolExecutor(1) as thread:
+            running = thread.submit(timed, partial(release, line))
+
+            def answers() -> bool:
+                time.sleep(ASK_S)
+                if running.done():
+                    running.result()
+                return self._example.outside.ask(domain, "GET", "/line") == (200, line)
+
+            answer_s = timed(partial(until, answers, f"{domain} serves {line}", LIMIT_S))
+            print(f"{domain}: answer after {answer_s:.1f} s, exit after {running.result():.1f} s", flush=True)
+        return answer_s
+
+    def _await_rest(self) -> None:
+        """Wait for the end of Swarm's update, and of skep's backup of the last build."""
+        busy_s = time.monotonic()
+
+        def has_rested() -> bool:
+            nonlocal busy_s
+            time.sleep(1)
+            if any(host.run(WORK) for host in self._laptop.hosts):
+                busy_s = time.monotonic()
+            return time.monotonic() - busy_s >= REST_S
+
+        until(has_rested, "the hosts are at rest", LIMIT_S)
+
+
+def set_up(computer: Laptop, stack: ExitStack) -> Releases:
+    """Install the README's example. The laptop and the hand's host each reach the registry's files by loopback."""
+    compileall.compile_dir(PACKAGE, quiet=1)
+    engine = computer.network.engine
+    example = Example(computer, stack.enter_context(internet(computer.network)))
     computer.boot(HOSTS)
-    computer.init()
-    computer.install()
-    computer.write("stacks/shop/compose.yaml", STACK.format(origin="build: ../../../shop", port=SKEP_PORT))
+    example.prepare()
+    example.install(json.dumps(readme_stack(has_backup=False)))
+    example.outside.point(HAND_DOMAIN, computer.hosts[0].address)
+    build_base(engine)
+    host_pid = int(engine.docker("inspect", "--format={{.State.Pid}}", computer.hosts[-1].container))
+    for pid in (engine.pid, host_pid):
+        stack.enter_context(real_registry.real_registry(pid, computer.network.folder))
+    return Releases(example)
 
 
-def with_skep(computer: Laptop, _version: str) -> None:
-    """The one command."""
-    computer.skep("deploy", "shop", "--yes")
-
-
-def by_hand(computer: Laptop, version: str) -> None:
-    """Build, copy and deploy, with the version as the tag."""
-    stack = STACK.format(origin=f"image: hand/web:{version}", port=HAND_PORT)
-    addresses = (host.address for host in computer.hosts)
-    engine = computer.network.engine.endpoint
-    done = computer.call("sh", "-ec", BY_HAND, "by-hand", version, *addresses, text=stack, DOCKER_HOST=engine)
-    if done.returncode:
-        raise MeasurementError(f"the release by hand has failed:\n{done.stderr}")
-
-
-def answer(host: SshHost, port: int) -> str:
-    """The version that the host serves, or an empty text."""
-    with host.network.engine.network(), contextlib.closing(http.client.HTTPConnection(host.address, port, 1)) as client:
-        try:
-            client.request("GET", "/")
-            return client.getresponse().read().decode()
-        except (OSError, http.client.HTTPException):
-            return ""
-
-
-def release(computer: Laptop, side: Callable[[Laptop, str], None], port: int) -> tuple[float, float]:
-    """Change the line, and return the seconds until the first host and until all hosts answer with it."""
-    version = f"v{time.time_ns()}"
-    (source(computer) / "index.html").write_text(version)
-
-    def await_answer(host: SshHost) -> float:
-        return timed(partial(until, lambda: answer(host, port) == version, f"{host.name} serves {version}", 600))
-
-    with ThreadPoolExecutor(HOSTS) as threads:
-        answers_s = threads.map(await_answer, computer.hosts)
-        side(computer, version)
-        first_s, *_, last_s = sorted(answers_s)
-    print(f"{side.__name__}: first answer {first_s:.1f} s, all hosts {last_s:.1f} s", flush=True)
-    return first_s, last_s
-
-
-def measure(computer: Laptop, rounds: int, megabytes: int) -> list[Row]:
-    """The two sides take turns."""
-    set_up(computer)
-    sides = (partial(release, computer, with_skep, SKEP_PORT), partial(release, computer, by_hand, HAND_PORT))
-    _, *turns = ([side() for side in sides] for _ in range(1 + rounds))
-    skep_s, hand_s = ([*map(statistics.median, zip(*side, strict=True))] for side in zip(*turns, strict=True))
-
+def compare_sizes(computer: Laptop, releases: Releases, rounds: int) -> list[Row]:
+    """The small image goes first, since a peak of memory never falls."""
+    releases.set_size(SMALL_MB)
+    [small_s] = medians(rounds, releases.with_skep)
     small_mb = peak_mb(computer)
-    filling = f"RUN head -c {megabytes * 1_000_000} /dev/urandom >/large\n"
-    (source(computer) / "Dockerfile").write_text(DOCKERFILE + filling)
-    release(computer, with_skep, SKEP_PORT)
+    releases.set_size(LARGE_MB)
+    [large_s] = medians(rounds, releases.with_skep)
     return [
-        Row("to the first answer of each host, against by hand", "s", skep_s[1], hand_s[1], RATIO_MAX),
-        Row("to the first answer of any host", "s", skep_s[0], hand_s[0]),
-        Row(f"peak with {megabytes} MB more, against {BASE_MB} MB", "MB", peak_mb(computer), small_mb, GROWTH_MAX),
+        Row("an image of 1 GB, against 100 MB", "s", large_s, small_s, GROWTH_MAX),
+        Row("the servers' memory after each", "MB", peak_mb(computer), small_mb, GROWTH_MAX),
     ]
 
 
+def measure(computer: Laptop, rounds: int, tasks: int) -> list[Row]:
+    """The two sides take turns."""
+    with ExitStack() as stack:
+        releases = set_up(computer, stack)
+        rows = compare_sizes(computer, releases, rounds) if tasks >= 3 else []
+        releases.set_size(USUAL_MB)
+        skep_s, hand_s = medians(rounds, releases.with_skep, releases.by_hand)
+        rows.append(Row("against the registry, without backups", "s", skep_s, hand_s, REGISTRY_RATIO_MAX))
+        if tasks >= 2:
+            releases.add_backups()
+            skep_s, hand_s = medians(rounds, releases.with_skep, releases.by_hand)
+            rows.append(Row("the same, with a dump and restic", "s", skep_s, hand_s, BACKUP_RATIO_MAX))
+        return rows
+
+
 if __name__ == "__main__":
-    sys.exit(site.main(__doc__, measure, ROUNDS, megabytes=LARGE_MB))
+    sys.exit(site.main(__doc__, measure, ROUNDS, tasks=TASKS))

@@ -18,6 +18,8 @@ laptop's namespaces is taken off both sides. Exits 1 when a limit is missed.
 """
 
 import compileall
+import contextlib
+import http.client
 import statistics
 import sys
 import time
@@ -26,9 +28,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from tests.e2e.laptop import Laptop
+from tests.engines.ssh_hosts import SshHost
 
 from bench import site
-from bench.builds import HAND_PORT, SKEP_PORT, answer
 from bench.install import HOSTS
 from bench.lab import MeasurementError, timed, until
 from bench.table import Row
@@ -36,6 +38,7 @@ from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.installation.program import PACKAGE
 
 ROUNDS = 5
+SKEP_PORT, HAND_PORT = 8081, 8082
 TASKS = ("deploy", "install", "status")
 RELEASES = {"deploy": ("skep", "deploy", "shop", "--yes"), "install": ("skep", "install", "--yes")}
 STATUS_TURNS = 4
@@ -79,6 +82,16 @@ def run(computer: Laptop, *command: str) -> None:
 def docker(computer: Laptop, *arguments: str) -> tuple[str, ...]:
     """The command line of Docker's client for the first manager."""
     return ("docker", "-H", f"ssh://admin@{computer.hosts[0].address}", *arguments)
+
+
+def answer(host: SshHost, port: int) -> str:
+    """The version that the host serves, or an empty text."""
+    with host.network.engine.network(), contextlib.closing(http.client.HTTPConnection(host.address, port, 1)) as client:
+        try:
+            client.request("GET", "/")
+            return client.getresponse().read().decode()
+        except (OSError, http.client.HTTPException):
+            return ""
 
 
 def time_to_exit(computer: Laptop, *command: str) -> float:
