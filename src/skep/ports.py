@@ -42,6 +42,7 @@ from skep.model.firewall import FirewallTable
 from skep.model.freezes import FreezeOrder, FreezeReport
 from skep.model.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
 from skep.model.json import JsonObject, RawJson
+from skep.model.layers import Blob
 from skep.model.leadership import Lease
 from skep.model.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
@@ -323,7 +324,24 @@ class Engine(Protocol):
         """Pull an image with this host's Docker credentials. Raises NoImageError with the registry's message if the
         pull fails, and UnavailableError if the engine is unreachable (W32)."""
 
-    def save_images(self, images: Sequence[str]) -> AsyncIterator[bytes]: ...
+    async def untag_image(self, name: str) -> None:
+        """Remove a name. The image goes with its last one. Succeeds if the name is missing."""
+
+    async def has_all_layers(self, image: str) -> bool | None:
+        """Whether the engine could export all of an image. None if it does not say: containerd's store before 28.0."""
+
+    def export_layers(
+        self, image: str, name: str, omitted: Collection[Blob], on_blobs: Callable[[Sequence[Blob]], None]
+    ) -> AsyncGenerator[bytes, None]:
+        """Stream an archive that gives the image this name, and lacks the `omitted` blobs.
+
+        `on_blobs` then gets the blobs of all its layers. Raises UnavailableError without SSH or Python on the host.
+        An export that is cut off may leave a temporary name (`model/layers.py`).
+        """
+
+    def save_images(self, images: Sequence[str]) -> AsyncIterator[bytes]:
+        """Stream a whole archive. That of builds breaks off with RejectedError if it lacks a layer."""
+
     async def load_images(self, tar: AsyncIterator[bytes]) -> None: ...
     async def close(self) -> None: ...
 

@@ -9,13 +9,14 @@ from typing import Any
 
 import pytest
 
-from skep.controller.builds.copies import copy_build
+from skep.controller.builds.streams import load_checked
 from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.builds import BUILD_PREFIX
 from skep.model.cleaning import HeldImage
 from skep.model.engine import DataVolume
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.lookups import LookupFailure, RegistryError
+from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.disks.images import decide
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 
@@ -100,9 +101,16 @@ async def images_travel_from_engine_to_engine(bed: Bed) -> None:
 async def a_build_is_copied_with_its_layers_and_never_looked_up(bed: Bed) -> None:
     build = f"{BUILD_PREFIX}shop/{name()}:1"
     await bed.manager.import_image(build, parts(empty_tar()), ["LABEL build=1", "ENV OPTIONS=a=1"])
-    await copy_build(build, bed.manager, bed.worker)
-    original, copy = await bed.manager.image(build), await bed.worker.image(build)
+    original = await bed.manager.image(build)
     assert original is not None
+    assert await bed.worker.has_all_layers(build) is False
+    await load_checked(bed.manager.save_images([build]), bed.worker, [build], layers_digest(original.layers))
+    assert await bed.worker.has_all_layers(build)
+    await bed.worker.tag_image(build, f"{build}-too")
+    for _ in range(2):
+        await bed.worker.untag_image(f"{build}-too")
+    assert f"{build}-too" not in await bed.worker.image_ids()
+    copy = await bed.worker.image(build)
     assert copy is not None
     assert copy.layers == original.layers != ()
     assert copy.variables["OPTIONS"] == original.variables["OPTIONS"] == "a=1"

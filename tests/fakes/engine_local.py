@@ -1,6 +1,6 @@
 """What a simulated engine does by itself: containers, volumes, networks, images."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -12,6 +12,7 @@ from skep.model.cleaning import HeldImage
 from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.layers import Blob
 from skep.model.logs import LogLine, LogOptions
 from skep.model.restic import HELPER_IMAGE, HELPER_LABEL
 from tests.fakes.data_volumes import FakeDataVolumes
@@ -24,6 +25,11 @@ BUILT_IN = frozenset({"", "default", "bridge", "host", "none"})
 
 FIRST_PORT = 49153
 """The first that an engine gives to a port that may be published anywhere."""
+
+
+LAYER_BYTES = 1024
+_SENT, _OMITTED = "+", "-"
+"""The marks of layers in an archive. Its other lines have an image's name and ID."""
 
 
 class LocalCalls(Calls):
@@ -295,7 +301,7 @@ class LocalCalls(Calls):
         id = _image_id(host, image)
         digests = (f"{name}@{digest}",) if digest else ()
         variables = host.kernel.image_variables.get(id, {})
-        return Image(id, digests, (), host.image_volumes.get(name, ()), (id,), variables)
+        return Image(id, digests, (), host.image_volumes.get(name, ()), layers_of(id), variables)
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())
@@ -333,15 +339,52 @@ class LocalCalls(Calls):
         for image in images:
             if image not in host.images:
                 raise NotFoundError(f"reference does not exist: {image}")
+            if host.lost_layers.intersection(layers_of(host.images[image])):
+                raise RejectedError(f"{self._endpoint} cannot supply the whole image: its engine has lost layers")
             yield f"{image} {host.images[image]}\n".encode()
+
+    async def untag_image(self, name: str) -> None:
+        await self._act("untag image", lambda host: host.images.pop(name, None))
+
+    async def has_all_layers(self, image: str) -> bool | None:
+        host = await self._reach()
+        if image not in host.images:
+            return False
+        return host.lost_layers.isdisjoint(layers_of(host.images[image])) if host.confirms_layers else None
+
+    async def export_layers(
+        self, image: str, name: str, omitted: Collection[Blob], on_blobs: Callable[[Sequence[Blob]], None]
+    ) -> AsyncGenerator[bytes, None]:
+        """Each host compresses in its own way."""
+        host = await self._reach()
+        id = _image_id(host, image)
+        if not host.has_python:
+            raise UnavailableError("python3: command not found")
+        if not holds(host.images, image) or host.lost_layers.intersection(layers_of(id)):
+            raise UnavailableError(f"could not export layers on {host.name}: not found")
+        blobs = {layer: Blob(f"{layer} by {host.name}", LAYER_BYTES) for layer in layers_of(id)}
+        for layer, blob in blobs.items():
+            line = f"{_OMITTED} {layer}" if blob in omitted else f"{_SENT} {layer}".ljust(LAYER_BYTES)
+            yield f"{line}\n".encode()
+        yield f"{name} {id}\n".encode()
+        on_blobs([*blobs.values()])
 
     async def load_images(self, tar: AsyncIterator[bytes]) -> None:
         lines = b"".join([part async for part in tar]).decode().splitlines()
+        entries = [line.rstrip().split(" ", 1) for line in lines]
         try:
-            images = dict(line.split(" ", 1) for line in lines)
+            images = {name: id for name, id in entries if name not in (_SENT, _OMITTED)}
         except ValueError as error:
             raise RejectedError("invalid tar header") from error
-        await self._act("load images", lambda host: host.images.update(images))
+        omitted = {layer for mark, layer in entries if mark == _OMITTED}
+
+        def load(host: Host) -> None:
+            if omitted.difference(*map(layers_of, host.images.values())):
+                raise RejectedError("could not load images: no such file or directory")
+            host.lost_layers -= {layer for id in images.values() for layer in layers_of(id)} - omitted
+            host.images.update(images)
+
+        await self._act("load images", load)
 
     # --- of its Swarm ------------------------------------------------------------------------------------------------
 
@@ -350,6 +393,11 @@ class LocalCalls(Calls):
         if host.swarm is None:
             raise UnavailableError(f"{self._endpoint}: it is in no Swarm")
         return host.swarm.services.earlier_specs(service)
+
+
+def layers_of(id: str) -> tuple[str, ...]:
+    """An ID such as `sha256:base+code` stands for an image of two layers."""
+    return tuple(id.split("+"))
 
 
 def _found(host: Host, container: str) -> FakeContainer:

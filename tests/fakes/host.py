@@ -73,6 +73,10 @@ class Host:
     written_labels: dict[str, str] = field(default_factory=dict)
     images: dict[str, str] = field(default_factory=dict)
     builds: dict[str, HeldImage] = field(default_factory=dict)
+    lost_layers: set[str] = field(default_factory=set, kw_only=True)
+    """It has these layers unpacked but without their blobs, as can happen in the containerd store."""
+    confirms_layers: bool = field(default=True, kw_only=True)
+    has_python: bool = field(default=True, kw_only=True)
     build_cache_bytes: int = 0
     data_path: str = ""
     image_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)

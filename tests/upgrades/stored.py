@@ -26,6 +26,7 @@ from skep.model.firewall import FirewallTable
 from skep.model.hosts import HostRecord
 from skep.model.installation import Login, Stamp
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
+from skep.model.layers import CopiedBuilds
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
@@ -67,6 +68,7 @@ KINDS: Mapping[str, type | None] = {
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
     documents.REBUILDS_PATH: Rebuild,
     documents.BUILDS_PATH: KnownBuilds,
+    documents.COPIED_BUILDS_PATH: CopiedBuilds,
     documents.BUILD_BACKUPS_PATH: BuildBackupRecord,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,

@@ -13,7 +13,7 @@ if this server no longer leads.
 
 A *classic* manager belongs to the standalone Swarm that preceded Swarm mode. It looks like one engine, and differs
 in details. `data_volumes.py` stands in for configs and secrets on plain Engines, and `node_image.py` builds images
-without a registry.
+without a registry. `exports.py`, `push_receiver.py` and `archive_check.py` get builds out of an engine.
 
 Read `engine.py` first, and then `connection.py`.
 """

@@ -30,6 +30,7 @@ from skep.model.errors import (
 )
 from skep.model.json import JsonObject
 from skep.system.http_client import KIB, MIB, TooLongError, read_start, read_within
+from skep.system.ssh.connections import Ssh
 
 # --- API version
 
@@ -280,6 +281,11 @@ class Connection:
         self._negotiating = asyncio.Lock()
         self._failure: Exception | None = None
         self._is_closed = False
+
+    @property
+    def ssh(self) -> Ssh | None:
+        """The shared logins, if they lead to this engine's host."""
+        return self._access.ssh if self.endpoint.startswith("ssh://") else None
 
     def duplicate(self) -> "Connection":
         """A connection to the same engine that shares no sockets with this one. The caller closes it."""

@@ -2,16 +2,17 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, suppress
-from functools import cached_property
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, suppress
+from functools import cached_property, partial
 from typing import Any
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct, json
 
-from skep.docker import decode
+from skep.docker import decode, exports
+from skep.docker.archive_check import checked
 from skep.docker.connection import (
     ACT_TIMEOUT_S,
     API_SWAP,
@@ -46,6 +47,7 @@ from skep.docker.logs import LogCalls
 from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
+from skep.model.builds import is_build
 from skep.model.engine import (
     Compute,
     Container,
@@ -64,11 +66,16 @@ from skep.model.engine import (
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject, object_at
+from skep.model.layers import Blob
 from skep.model.state import Role
 from skep.ports import DataVolumes
+from skep.specs.endpoints import ssh_target
 from skep.system.http_client import MIB
 
 # --- Images
+
+_NO_LOGIN = "e30="
+"""An empty JSON object in Base64. A push must have the header for credentials."""
 
 
 def split_reference(image: str) -> tuple[str, str]:
@@ -84,7 +91,7 @@ def split_reference(image: str) -> tuple[str, str]:
     return head + slash + base, tag or "latest"
 
 
-class ImageCalls(LookupCalls):
+class ImageCalls(LookupCalls, HeldImageCalls):
     """Image calls. Streams have only an idle timeout and do not count against the concurrency limit."""
 
     async def image_ids(self) -> Mapping[str, str]:
@@ -135,8 +142,28 @@ class ImageCalls(LookupCalls):
         what = f"save images {', '.join(images)}"
         query = [("names", image) for image in images]
         async with self._http.stream(Request(what, "GET", "images/get", query)) as chunks:
-            async for chunk in chunks:
+            archive = checked(chunks, self._http.endpoint) if all(map(is_build, images)) else chunks
+            async for chunk in archive:
                 yield chunk
+
+    async def export_layers(
+        self, image: str, name: str, omitted: Collection[Blob], on_blobs: Callable[[Sequence[Blob]], None]
+    ) -> AsyncGenerator[bytes, None]:
+        if self._http.ssh is None:
+            raise UnavailableError(f"skep does not reach the host of {self._http.endpoint} by SSH")
+        order = exports.new_order((await _read_info(self._http)).id, name, omitted)
+        host = ssh_target(self._http.endpoint)
+        archive = exports.export(self._http.ssh, host, order, partial(self._push_as, image), on_blobs)
+        async with aclosing(archive):
+            async for chunk in archive:
+                yield chunk
+
+    async def _push_as(self, image: str, name: str) -> None:
+        """Push an image under a name that it has only meanwhile."""
+        repository, tag = split_reference(name)
+        await self.tag_image(image, name)
+        await self._progress(Request("push", "POST", f"images/{repository}/push", [("tag", tag)], None, _NO_LOGIN))
+        await self.untag_image(name)
 
     async def load_images(self, tar: AsyncIterator[bytes]) -> None:
         """Load images from a tar stream. `quiet` is off so that progress messages keep a long load from timing out."""
@@ -451,7 +478,7 @@ class _ImageConfig(Struct):
     Config: dict[str, Any] | None = None
 
 
-class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageCalls, LogCalls):
+class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
     """One Docker Engine, usually created by DockerEngines. The owner must close it."""
 
     def __init__(

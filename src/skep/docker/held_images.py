@@ -1,4 +1,4 @@
-"""Lists an engine's images with their sizes, and removes one without force. Also prunes its build cache."""
+"""Lists an engine's images, checks their layers, and removes one without force. Prunes its build cache."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -44,6 +44,34 @@ class _Listed(_Names):
     shared_size: int = -1
 
 
+class _Manifest(Struct, rename="pascal"):
+    """An image's manifest for one platform, or an attestation. It is `available` if all its blobs are present."""
+
+    kind: str = ""
+    available: bool = False
+
+
+class _Driver(Struct, rename="pascal"):
+    name: str = ""
+
+
+class _Storage(Struct, rename="pascal"):
+    """GET /images/NAME/json?manifests=1. Only the containerd store has manifests, from API 1.48 on."""
+
+    manifests: list[_Manifest] | None = None
+    graph_driver: _Driver | None = None
+
+
+class _StoreInfo(Struct, rename="pascal"):
+    """GET /info."""
+
+    driver_status: list[list[str]] | None = None
+
+    @property
+    def is_containerd(self) -> bool:
+        return ["driver-type", "io.containerd.snapshotter.v1"] in (self.driver_status or ())
+
+
 class _CacheRecord(Struct, rename="pascal"):
     """A part of the build cache. A `shared` one is also a layer of an image."""
 
@@ -76,7 +104,7 @@ def _repository(name: str) -> str:
 
 
 class HeldImageCalls:
-    """The calls that the removal of unused images needs."""
+    """The calls that examine and remove an engine's images."""
 
     def __init__(self, connection: Connection) -> None:
         self._http = connection
@@ -89,6 +117,23 @@ class HeldImageCalls:
             for item in listed
         }
         return list(by_id.values())
+
+    async def has_all_layers(self, image: str) -> bool | None:
+        """The classic store has no image without its layers. Its usual driver has a name that containerd lacks."""
+        path = f"images/{quote(image)}/json"
+        try:
+            stored = await self._http.read(f"inspect image {image}", path, _Storage, [("manifests", "1")])
+        except NotFoundError:
+            return False
+        if stored.manifests:
+            return any(manifest.available for manifest in stored.manifests if manifest.kind == "image")
+        if stored.graph_driver and stored.graph_driver.name == "overlay2":
+            return True
+        info = await self._http.read("read the engine info", "info", _StoreInfo)
+        return None if info.is_containerd else True
+
+    async def untag_image(self, name: str) -> None:
+        await self._remove(f"remove the name {name}", name, 1)
 
     async def build_cache_bytes(self) -> int:
         """Engine 20.10 ignores `type`, and also measures its volumes, which may exceed the time limit."""

@@ -14,6 +14,7 @@ from skep.model.images import repository
 from skep.model.overview import Attention, ProblemView
 from skep.model.service_drain import is_updating
 from skep.model.service_update import last_tasks, may_complete
+from skep.model.sizes import size_text
 from skep.model.spec import Spec, StackSpec, WorkloadSpec
 from skep.model.swarm_errors import is_failed_pull, is_out_of_space
 from skep.planner.render.constraints import is_open
@@ -105,7 +106,7 @@ class BuildOrigin:
 class Spread:
     """The builds on the nodes of a Swarm. `down` names the nodes without a holding.
 
-    `failures` go by a node's ID and a build. The `saved` builds can be loaded from a repository.
+    `failures` and `sent_bytes` go by a node's ID and a build. The `saved` builds can be loaded from a repository.
     """
 
     cluster: str
@@ -114,6 +115,7 @@ class Spread:
     failures: Mapping[tuple[str, str], CopyFailure] = field(default_factory=dict)
     saved: Mapping[str, BuildOrigin] = field(default_factory=dict)
     load_failures: Mapping[str, CopyFailure] = field(default_factory=dict)
+    sent_bytes: Mapping[tuple[str, str], int] = field(default_factory=dict)
 
     @property
     def answering(self) -> list[Node]:
@@ -191,7 +193,8 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
     if not (lacking and is_wanted):
         return replace(view, state=BuildState.KEPT if lacking else BuildState.READY)
     failed = [(node, failure) for node, failure in _lasting_failures(spread, build) if not failure.is_hurried]
-    copying = [name for name in lacking if name not in {node.name for node, _ in failed}]
+    failed_ids = {node.id for node, _ in failed}
+    copying = [_progress(spread, one.node, build) for one in spread.lacking(build) if one.node.id not in failed_ids]
     if copying:
         return replace(view, state=BuildState.COPYING, message=f"copying {readable(build)} to {', '.join(copying)}")
     causes = (
@@ -199,6 +202,12 @@ def build_view(spread: Spread, build: str, *, is_wanted: bool = True) -> BuildVi
         for node, failure in failed
     )
     return replace(view, state=BuildState.FAILED, message=". ".join(causes))
+
+
+def _progress(spread: Spread, node: Node, build: str) -> str:
+    """A node's name, with the bytes of the build that it has got so far."""
+    sent_bytes = spread.sent_bytes.get((node.id, build))
+    return f"{node.name} ({size_text(sent_bytes)} sent)" if sent_bytes else node.name
 
 
 def _without_holders(spread: Spread, build: str, *, is_wanted: bool) -> tuple[BuildState, str]:

@@ -304,6 +304,9 @@ DATA_DRAINS_PATH = "data-drain/"
 BUILDS_PATH = "builds/"
 """The prefix of a cluster's KnownBuilds."""
 
+COPIED_BUILDS_PATH = "copied-builds/"
+"""Followed by a cluster, `/` and the ID of a node. The document is its `CopiedBuilds`."""
+
 BUILD_BACKUPS_PATH = "build-backups/"
 """The prefix of a stack's BuildBackupRecord."""
 

@@ -18,6 +18,7 @@ from tests.e2e.waiting import eventually, phase
 from tests.engines import postgres, restic
 from tests.engines.git import commit, git
 from tests.engines.host_systems import BARE_SYSTEMD
+from tests.engines.image_stores import CHOOSE_CONTAINERD, has_containerd_store
 from tests.engines.ssh_hosts import SshHost
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
@@ -36,15 +37,6 @@ Properties:
   Instance: {Plugin: instance-ssh, Properties: {User: admin, Install: distribution}}
   Flavor: {Plugin: flavor-swarm, Properties: {Type: worker}}
 """
-CHOOSE_CONTAINERD = """
-[ ! -e /usr/bin/containerd ] || systemctl stop docker.socket docker containerd
-rm -rf /var/lib/containerd
-mkdir -p /etc/docker /var/lib/docker/store
-ln -s /var/lib/docker/store /var/lib/containerd
-echo '{"features": {"containerd-snapshotter": true}}' >/etc/docker/daemon.json
-[ ! -e /usr/bin/containerd ] || systemctl start docker
-"""
-"""The store goes on Docker's disk, because layers cannot be mounted from the host's root, which is an overlay."""
 
 
 @dataclass(frozen=True)
@@ -148,10 +140,6 @@ def install(shop: Shop) -> None:
     assert [has_containerd_store(host) for host in laptop.hosts] == [False, True, False]
     assert shop.record()["shop/web"]["commit"] == git(shop.source, "rev-parse", "HEAD")
     shop.order(1)
-
-
-def has_containerd_store(host: SshHost) -> bool:
-    return "io.containerd.snapshotter" in host.docker("info", "--format={{.DriverStatus}}")
 
 
 def build_without_a_release(shop: Shop) -> None:

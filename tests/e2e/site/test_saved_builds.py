@@ -11,10 +11,10 @@ from tests.e2e.laptop import laptop as new_laptop
 from tests.e2e.site.application import BASE_IMAGE, ROUTES, prepare_application
 from tests.e2e.site.customers import Customers, visiting
 from tests.e2e.site.installation import Site, installed_site
-from tests.e2e.site.test_builds import CHOOSE_CONTAINERD, has_containerd_store
 from tests.e2e.waiting import eventually, phase
 from tests.engines import restic
 from tests.engines.host import host_engine
+from tests.engines.image_stores import CHOOSE_CONTAINERD, has_containerd_store
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.timeout(1800)]
 

@@ -144,6 +144,17 @@ def test_a_failed_save_is_a_problem_until_it_succeeds(live: Admin) -> None:
     assert {*saved_tags(live)} == {"v1", "v2"}  # the former leader's job may have ended too
 
 
+def test_a_build_is_saved_only_from_a_node_with_all_its_layers(live: Admin) -> None:
+    wait(live)
+    live.restic.repository.snapshots.remove(*snapshots(live))
+    for host in live.engines:
+        host.lost_layers.add("sha256:shopv1")
+    assert "has lost layers" in transfer(live).warning
+    assert saved_tags(live) == []
+    live.engines[-1].lost_layers.clear()
+    assert (transfer(live).warning, saved_tags(live)) == ("", ["v1"])
+
+
 def test_a_build_fills_no_disk_and_costs_no_set(live: Admin) -> None:
     wait(live)
     for host in live.engines:

@@ -26,6 +26,10 @@ SHOP = Key(Kind.STACK, "shop")
 ANN = Caller("ann")
 
 
+async def unchanged(_host: str, chunk: bytes) -> bytes:
+    return chunk
+
+
 class Site(Project):
     """The Swarm `prod` with a manager and two workers. A load takes `load_s`, and fails with a host's `load_errors`."""
 
@@ -40,6 +44,8 @@ class Site(Project):
         self.load_s = 5.0
         self.load_errors: dict[str, Exception] = {}
         self.loads = 0
+        self.on_chunk: Callable[[str, bytes], Awaitable[bytes]] = unchanged
+        """Gets each part of an archive, with the name of the host that loads it."""
         self.unreachable: set[str] = set()
         image_ids = LocalCalls.image_ids
         load = LocalCalls.load_images
@@ -49,7 +55,9 @@ class Site(Project):
             await self.sim.clock.sleep(self.load_s)
             if error := self.load_errors.get(engine.endpoint.removeprefix("sim://")):
                 raise error
-            await load(engine, tar)
+            await load(
+                engine, (await self.on_chunk(engine.endpoint.removeprefix("sim://"), part) async for part in tar)
+            )
 
         async def list_images(engine: LocalCalls) -> Mapping[str, str]:
             if engine.endpoint.removeprefix("sim://") in self.unreachable:
@@ -241,12 +249,16 @@ async def test_a_node_without_a_login_holds_a_release_until_it_is_drained(site: 
 
 @story
 async def test_a_copy_with_other_layers_is_removed(site: Site) -> None:
+    async def damage(_host: str, chunk: bytes) -> bytes:
+        return chunk.replace(b"sha256:", b"sha256:damaged")
+
+    site.on_chunk = damage
     site.build(ONE)
     await site.core.builds.announce("prod", {ONE: ("", "")})
-    await site.sleep(2)
-    site.hosts[1].images[ONE] = "sha256:damaged"
-    await site.sleep(5)
+    await site.sleep(12)
+    assert site.loads == 4, "an export and a save for each node"
     assert site.holders(ONE) == [site.hosts[1]]
+    assert "damaged" not in str([host.images for host in site.hosts])
 
 
 @story

@@ -20,6 +20,7 @@ from skep.controller.repository.stack_history import is_deploy_open, policy_of
 from skep.model.builds import readable
 from skep.model.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError
+from skep.model.nodes import address_of
 from skep.model.overview import ProblemView
 from skep.model.restic import Cause, Done, JobFailure, JobState
 from skep.model.saved_builds import BuildBackupRecord, SavedBuild
@@ -62,6 +63,7 @@ class BuildBackups:
 
     hold_of: says why a cluster's backups must wait, or returns "".
     publish: replaces the problems of one source in the overview.
+    own_address: that of this server's node, or "".
     """
 
     def __init__(
@@ -71,7 +73,11 @@ class BuildBackups:
         pause: SitePause,
         hold_of: Callable[[str], str],
         publish: Callable[[str, Sequence[ProblemView]], None],
+        own_address: str,
     ) -> None:
+        self._own_address = own_address
+        self._has_failed_here: set[str] = set()
+        """The stacks whose builds only another node could save in this term."""
         self._builds = builds
         self._records = builds.backup_records
         self._parts = builds.parts
@@ -161,7 +167,7 @@ class BuildBackups:
     async def _save_from_any_node(self, stack: _Stack, spread: Spread) -> Node | JobFailure:
         """Try the nodes in turn, since not all may reach the repository or have room. Returns the one that did."""
         failures = []
-        for node in spread.for_jobs(self._record(stack).node_id):
+        for node in spread.for_jobs(self._first_node_id(stack, spread)):
             try:
                 await self._save_from(stack, spread, node)
             except StaleTermError:
@@ -171,8 +177,18 @@ class BuildBackups:
                 if failures[-1].cause is Cause.LOCKED:
                     return failures[-1]
             else:
+                if failures:
+                    self._has_failed_here.add(stack.name)
                 return node
         return failures[0] if failures else JobFailure(Cause.NOT_STARTED, "no node is ready to run restic")
+
+    def _first_node_id(self, stack: _Stack, spread: Spread) -> str:
+        """This server's node, or else the last one that succeeded.
+
+        A save passes the whole image through the server, so only that of its own node stays off the network.
+        """
+        own = next((node for node in spread.for_jobs() if address_of(node) == self._own_address), None)
+        return own.id if own and stack.name not in self._has_failed_here else self._record(stack).node_id
 
     async def _save_from(self, stack: _Stack, spread: Spread, node: Node) -> None:
         """Save the lacking builds that nodes have, the current ones first. Raises unless those are then saved."""
@@ -185,12 +201,13 @@ class BuildBackups:
         held = [build for build in (*sorted(current), *sorted(named - current)) if holders[build]]
         while lacking := [build for build in held if build not in record.snapshots]:
             holder = holders[lacking[0]][0]
-            saved = await self._archives.save(stack.cluster, holder, stack.repository, stack.name, lacking)
-            record = saved_builds.with_snapshot(record, saved)
-            await self._records.put(stack.name, record)
-            text = f"saved {joined([*map(readable, saved.images)])} in repository {stack.repository}"
-            await self._parts.event_log.announce(f"cluster/{stack.cluster}", "BuildSaved", text)
-            await self._archives.sweep(stack.cluster, [holder])
+            async with self._builds.room.for_archive(stack.cluster, holder, lacking[0]):
+                saved = await self._archives.save(stack.cluster, holder, stack.repository, stack.name, lacking)
+                record = saved_builds.with_snapshot(record, saved)
+                await self._records.put(stack.name, record)
+                text = f"saved {joined([*map(readable, saved.images)])} in repository {stack.repository}"
+                await self._parts.event_log.announce(f"cluster/{stack.cluster}", "BuildSaved", text)
+                await self._archives.sweep(stack.cluster, [holder])
         if lost := sorted(current.difference(record.loadable)):
             raise RejectedError(f"no active node has {joined([*map(readable, lost)])}")
 

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.builds.copies import ClusterCopies, EngineOf
+from skep.controller.builds.copy_records import CopyRecords
 from skep.controller.builds.room import Room, UncheckedRoom
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -82,6 +83,7 @@ class Builds:
                 parts.event_log,
                 parts.clock,
                 self.room,
+                CopyRecords(parts.store, cluster),
                 self.wake,
             )
         return self._copies[cluster]

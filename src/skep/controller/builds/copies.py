@@ -7,8 +7,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
+from skep.controller.builds.copy_records import CopyRecords
+from skep.controller.builds.exports import SharedExports
+from skep.controller.builds.image_copy import ImageCopy
 from skep.controller.builds.room import Room
-from skep.controller.builds.streams import load_checked
 from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.supervisor import Supervisor
@@ -16,7 +18,8 @@ from skep.controller.repository.events import EventLog
 from skep.model.builds import is_build, readable
 from skep.model.engine import Node
 from skep.model.errors import NoRoomError, RefusedError, SkepError, StaleTermError, UnavailableError
-from skep.planner.backups.saved_builds import layers_digest
+from skep.model.layers import CopiedBuild, is_temporary
+from skep.model.sizes import size_text
 from skep.planner.builds import CopyFailure, Holding, Spread, after_failure
 from skep.ports import Clock, Engine
 from skep.system.logs import log
@@ -32,6 +35,9 @@ READS_AT_ONCE = 10
 READ_S = 10.0
 """The time in which a node must list its images."""
 
+PROGRESS_S = 3.0
+"""The interval at which the shown bytes of copies change. Each change is stored, and is a line of piped output."""
+
 EngineOf = Callable[[str, Node], Awaitable[Engine]]
 
 
@@ -41,6 +47,7 @@ class _Copy:
 
     source_id: str = ""
     stop: asyncio.Timeout | None = None
+    work: ImageCopy | None = None
 
 
 class ClusterCopies:
@@ -55,6 +62,7 @@ class ClusterCopies:
         event_log: EventLog,
         clock: Clock,
         room: Room,
+        records: CopyRecords,
         on_end: Callable[[], None],
     ) -> None:
         self._cluster = cluster
@@ -64,9 +72,13 @@ class ClusterCopies:
         self._event_log = event_log
         self._clock = clock
         self._room = room
+        self._records = records
+        self._exports = SharedExports(clock)
+        self._sent_bytes: dict[tuple[str, str], int] = {}
+        self._counted_s = 0.0
         self._on_end = on_end
         self._up: dict[str, Node] = {}
-        self._down: list[str] = []
+        self._down: dict[str, str] = {}
         self._holdings: dict[str, Holding] = {}
         self._copies: dict[tuple[str, str], _Copy] = {}
         self._failures: dict[tuple[str, str], CopyFailure] = {}
@@ -89,8 +101,9 @@ class ClusterCopies:
             raise
         # After a change of the Swarm's leader, nodes that are up are `unknown` for some seconds.
         self._up = {node.id: node for node in nodes if node.state != "down" and node.hostname}
-        self._down = [node.name for node in nodes if node.id not in self._up]
+        self._down = {node.id: node.name for node in nodes if node.id not in self._up}
         self._forget_absent()
+        self._count_bytes()
         await asyncio.gather(*(self._read(node, since_s) for node in self._up.values()))
         return self.spread()
 
@@ -101,7 +114,15 @@ class ClusterCopies:
             holding = self._holdings.get(node.id, Holding(node))
             arriving = {build for node_id, build in self._copies if node_id == node.id}
             holdings.append(replace(holding, node=node, builds=holding.builds - arriving))
-        return Spread(self._cluster, holdings, self._down, dict(self._failures))
+        return Spread(
+            self._cluster, holdings, [*self._down.values()], dict(self._failures), sent_bytes=self._sent_bytes
+        )
+
+    def _count_bytes(self) -> None:
+        now_s = self._clock.monotonic_s()
+        if now_s - self._counted_s >= PROGRESS_S:
+            self._sent_bytes = {key: copy.work.sent_bytes for key, copy in self._copies.items() if copy.work}
+            self._counted_s = now_s
 
     def _forget_absent(self) -> None:
         """Forget the nodes that are down or gone, and end their copies, which would wait for the limit on silence."""
@@ -134,8 +155,24 @@ class ClusterCopies:
             engine = await self._engine_of(self._cluster, node)
             if (await engine.info()).node_id != node.id:
                 raise RefusedError(f"{engine.endpoint} is not the engine of node {node.name}")
-            listed = {name: id for name, id in (await engine.image_ids()).items() if is_build(name)}
-        return frozenset([*listed, *await self._restore_tags(node, engine, listed)])
+            ids = await engine.image_ids()
+        listed = {name: id for name, id in ids.items() if is_build(name)}
+        restored = await self._restore_tags(node, engine, listed)
+        await self._remove_leftovers(node, engine, ids)
+        return frozenset([*listed, *restored])
+
+    async def _remove_leftovers(self, node: Node, engine: Engine, names: Collection[str]) -> None:
+        """Remove the temporary names of copies that were cut off, also a former leader's. No later copy reuses one."""
+        if any(copy.stop and node.id in (key[0], copy.source_id) for key, copy in self._copies.items()):
+            return
+        try:
+            async with asyncio.timeout(READ_S):
+                for name in filter(is_temporary, names):
+                    await engine.untag_image(name)
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:  # its text has the secret name
+            log.warning("cannot remove the remains of a copy", node=node.name, error=type(error).__name__)
 
     async def _restore_tags(self, node: Node, engine: Engine, listed: Mapping[str, str]) -> list[str]:
         """Restore the tags that the node has lost, and return them. After a failure, the next reading tries again."""
@@ -214,6 +251,7 @@ class ClusterCopies:
             raise UnavailableError(holding.error)
         if build in holding.builds:
             return
+        await self._records.load({*self._up, *self._down})
         source = self._source_of(node, build)
         id = self._tags[source.id].ids.get(build, build)
         # The tags of one image take turns, so that only the first one is streamed.
@@ -223,44 +261,50 @@ class ClusterCopies:
             self._copy_slots,
         ):
             source = self._source_of(node, build)  # the first choice may have gone down meanwhile
-            await self._copy(source, node, build)
+            done = await self._copy(source, node, build)
+            await self._note_layers(node, done)
         holding = await self._read(node, float("inf"))
         if build not in holding.builds:
             raise UnavailableError(holding.error or "the node has lost the build right after the copy")
-        text = f"copied {readable(build)} from node {source.name} to node {node.name}"
+        text = f"copied {readable(build)} from node {source.name} to node {node.name}: {size_text(done.sent_bytes)}"
+        if done.setback:
+            text += f". That is the whole image: {done.setback}"
         await self._event_log.announce(f"cluster/{self._cluster}", "BuildCopied", text)
 
-    async def _copy(self, source: Node, node: Node, build: str) -> None:
+    async def _note_layers(self, node: Node, done: ImageCopy) -> None:
+        """Record a copy before the next tag of its image has its turn, which then finds all layers present."""
+        if done.sent_bytes:
+            copied = CopiedBuild(self._clock.wall_s(), done.layers)
+            await self._records.add(node.id, done.build, copied, {*done.held, done.build})
+
+    async def _copy(self, source: Node, node: Node, build: str) -> ImageCopy:
         copy = self._copies[node.id, build]
         copy.source_id = source.id
         engines = await self._engine_of(self._cluster, source), await self._engine_of(self._cluster, node)
+        copy.work = ImageCopy(build, *engines, self._records.of(node.id), self._exports)
         try:
             async with asyncio.timeout(None) as copy.stop:
-                await copy_build(build, *engines)
+                await copy.work.run()
         except TimeoutError:
             raise UnavailableError(f"node {source.name} or {node.name} went down during the copy") from None
         finally:
             copy.stop = None
+        return copy.work
 
     def _source_of(self, node: Node, build: str) -> Node:
-        """Choose the node to copy from. Each attempt takes the next one, since the fault may be the source's."""
+        """Choose the node to copy from. Each attempt takes the next one, since the fault may be the source's.
+
+        The builder comes first. The nodes have its blobs, and another engine compresses the same layers differently.
+        """
         holders = self.spread().holders(build)
         sources = [holding.node for holding in holders if not holding.error]
         if not sources:
             raise UnavailableError(holders[0].error if holders else "no node has it any more")
+        sources.sort(key=lambda source: self._has_copy(source, build))
         failure = self._failures.get((node.id, build))
         return sources[(failure.attempts if failure else 0) % len(sources)]
 
-
-async def copy_build(build: str, source: Engine, target: Engine) -> None:
-    """Stream a whole image from one engine into another, and check that it has arrived with the same layers.
-
-    A target that has the same ID as another build only gets the tag.
-    """
-    original = await source.image(build)
-    if original is None:
-        raise UnavailableError(f"{source.endpoint} does not have the build any more")
-    if any(is_build(name) and id == original.id for name, id in (await target.image_ids()).items()):
-        await target.tag_image(original.id, build)
-        return
-    await load_checked(source.save_images([build]), target, [build], layers_digest(original.layers))
+    def _has_copy(self, node: Node, build: str) -> bool:
+        """Whether the node has got the build's image by a copy, under any of its names."""
+        ids = self._tags[node.id].ids
+        return any(name in ids and ids[name] == ids.get(build) for name in self._records.of(node.id).builds)

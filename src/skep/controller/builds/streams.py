@@ -38,8 +38,7 @@ async def load_checked(archive: AsyncIterator[bytes], engine: Engine, builds: Co
     try:
         await pipe(archive, engine.load_images)
         for build in builds:
-            arrived = await engine.image(build)
-            if arrived is None or layers_digest(arrived.layers) != layers:
+            if not await _is_whole(engine, build, layers):
                 raise RejectedError(f"the image has arrived incomplete on {engine.endpoint}")
     except StaleTermError:
         raise
@@ -47,6 +46,14 @@ async def load_checked(archive: AsyncIterator[bytes], engine: Engine, builds: Co
         with suppress(SkepError):
             await _discard(set(builds).difference(before), engine)
         raise
+
+
+async def _is_whole(engine: Engine, name: str, layers: str) -> bool:
+    """The containerd store accepts an image without the blobs of layers that it has unpacked, but cannot export it."""
+    arrived = await engine.image(name)
+    if arrived is None or layers_digest(arrived.layers) != layers:
+        return False
+    return await engine.has_all_layers(name) is not False
 
 
 async def _discard(builds: set[str], engine: Engine) -> None:

@@ -16,7 +16,10 @@ class BuildFeature(Feature):
         engine_of = core.node_engines.of_node
         archives = BuildArchives(core.jobs, backups.jobs, core.helper_image, engine_of, core.clock, core.world.rng)
         self._keeper = BuildKeeper(core.builds, BuildLoader(core.builds, archives), core.publish)
-        self.backups = BuildBackups(core.builds, archives, core.pause, core.maintenance_holds.of_backup, core.publish)
+        own_address = core.options.installed.address if core.options.installed else ""
+        self.backups = BuildBackups(
+            core.builds, archives, core.pause, core.maintenance_holds.of_backup, core.publish, own_address
+        )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._keeper.begin()
