@@ -64,6 +64,7 @@ class Project:
         builds = builds_of(read_stacks(folder, self.secrets))
         console = Terminal(is_confirmed=True)
         subject = FolderBuilder(folder, builds, console, self.secrets.key.digest, **options)
+        subject.begin_checks()
         hosts = self.network.hosts
         plan = await subject.plan([host.state for host in hosts.values()], hosts, needs_all=needs_all)
         if plan.builder:
@@ -282,6 +283,18 @@ async def test_one_refusal_names_all_obstacles(project: Project, monkeypatch: py
     monkeypatch.setenv("PATH", str(project.home))
     with pytest.raises(RefusedError, match=r"(?s)one architecture.*is no folder.*docker buildx.*Nothing was changed"):
         await project.install(again=True)
+
+
+async def test_other_hosts_are_asked_only_for_a_build_that_its_builder_lacks(project: Project) -> None:
+    asked: set[str] = set()
+    project.network.hook = lambda address, *_: asked.add(address)
+    await project.install()
+    assert asked == {A}
+    hosts = project.network.hosts
+    hosts[B].images = hosts[A].images
+    hosts[A].images = {}
+    assert "no host has" not in await project.install()
+    assert asked == {A, B}
 
 
 async def test_a_lost_build_that_a_repository_has_needs_no_source(project: Project) -> None:

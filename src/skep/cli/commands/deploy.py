@@ -65,6 +65,7 @@ def deploy(
         again=True,
         on_recorded=lambda: release.take_stacks(read()),
     )
+    builder.begin_checks()
     wanted = wanted_by(folder, settings, __version__, build_id())
     deployer = Deployer(folder, wanted, connected, release, builder, terminal, lock_holder("deploy"))
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))

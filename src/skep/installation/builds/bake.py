@@ -87,10 +87,13 @@ class Bake:
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
         """Build these services as these images, on the Engine at this socket. Raises RejectedError."""
         targets = [service.replace(".", "_") for service in images]  # as bake names them
-        options = ["--builder=default", "--provenance=false", "--load", *self._entitlements(images)]
+        entitlements, variables = await asyncio.gather(
+            asyncio.to_thread(self._entitlements, images),
+            asyncio.to_thread(_engine_variables, engine),  # this loop serves the socket
+        )
+        options = ["--builder=default", "--provenance=false", "--load", *entitlements]
         if self._log is not None:
             options.append("--progress=plain")
-        variables = await asyncio.to_thread(_engine_variables, engine)  # this loop serves the socket
         environment = {**self._environment(), **variables}
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:

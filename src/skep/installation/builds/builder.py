@@ -4,6 +4,7 @@ import json
 import secrets
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum, auto
@@ -24,6 +25,8 @@ from skep.model.installation import HostState
 from skep.planner.explain.object_problems import listing
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.files import write_atomically
+
+CHECKS_AT_ONCE = 4
 
 
 class Freshness(Enum):
@@ -85,11 +88,19 @@ class FolderBuilder:
         self._can_load = can_load
         self._on_recorded = on_recorded
         self._due: list[_Due] = []
+        self._checks: dict[str, Future[None]] = {}
         self._address = ""
         self.has_recorded = False
         self.staying: dict[str, Freshness] = {}
 
     # --- The plan
+
+    def begin_checks(self) -> None:
+        """Let bake check the keys of the builds that are due whatever the hosts have. `plan` reports the results."""
+        threads = ThreadPoolExecutor(CHECKS_AT_ONCE)
+        stacks = dict.fromkeys(build.stack for build in self._builds if self._again or build.record is None)
+        self._checks = {stack: threads.submit(self._bake(stack).check) for stack in stacks}
+        threads.shutdown(wait=False)
 
     async def plan(self, states: Sequence[HostState], hosts: Mapping[str, Host], *, needs_all: bool) -> BuildPlan:
         if not self._builds:
@@ -133,14 +144,18 @@ class FolderBuilder:
         return BuildPlan([*lines, f"The builder is {self._address}."] if self._due else lines, self._address)
 
     async def _present(self, states: Sequence[HostState], hosts: Mapping[str, Host]) -> set[str]:
-        """The recorded images that some host has."""
+        """The recorded images that some host has. The other hosts are asked only if the builders lack one."""
         recorded = [build.image for build in self._builds if build.record]
         present: set[str] = set()
 
         async def look(address: str) -> None:
             present.update(await hosts[address].image_ids(recorded))
 
-        await on_each_host([state.address for state in states if state.has_engine and recorded], look)
+        builders = {build.record.builder for build in self._builds if build.record}
+        engines = [state.address for state in states if state.has_engine]
+        await on_each_host([address for address in engines if address in builders], look)
+        if not present.issuperset(recorded):
+            await on_each_host([address for address in engines if address not in builders], look)
         return present
 
     def _keys(self, build: ServiceBuild) -> str:
@@ -210,10 +225,17 @@ class FolderBuilder:
         errors = []
         for stack in dict.fromkeys(due.build.stack for due in self._due):
             try:
-                self._bake(stack).check()
+                self._check(stack)
             except RefusedError as error:
                 errors.append(str(error))
         yield from dict.fromkeys(errors)
+
+    def _check(self, stack: str) -> None:
+        """Raise as `Bake.check` does."""
+        if begun := self._checks.get(stack):
+            begun.result()
+        else:
+            self._bake(stack).check()
 
     def _place(self, build: ServiceBuild) -> str:
         """The context, for messages. A URL may have a token."""
