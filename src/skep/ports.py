@@ -19,6 +19,7 @@ from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.cleaning import HeldImage
 from skep.model.commit import Commit
+from skep.model.disks import DiskUse
 from skep.model.engine import (
     Compute,
     Container,
@@ -447,6 +448,9 @@ class HostControl(Protocol):
 
     async def firewall(self, endpoint: str) -> FirewallTable | None:
         """Read the live table of skep's firewall. None if the host has none."""
+
+    async def image_disk(self, endpoint: str) -> DiskUse:
+        """Measure the file system that holds the Engine's images."""
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         """Connect to TCP ports of another host. Without an `endpoint`, this server connects, unless it is that host."""

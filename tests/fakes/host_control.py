@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
+from skep.model.disks import DiskUse
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.firewall import FirewallTable
 from skep.model.freezes import FreezeReport
@@ -10,6 +11,7 @@ from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
+from tests.fakes.probes import ROOMY
 
 
 @dataclass(frozen=True)
@@ -97,6 +99,10 @@ class FakeHostControl(FakeLogins):
 
     async def firewall(self, endpoint: str) -> FirewallTable | None:
         return (await self._log_in(endpoint))[1].firewall
+
+    async def image_disk(self, endpoint: str) -> DiskUse:
+        host, _ = await self._log_in(endpoint)
+        return self._kernel.probes.hosts[host.name].disk if self._kernel.probes else ROOMY
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         if endpoint:

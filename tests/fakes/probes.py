@@ -53,6 +53,7 @@ class Condition:
     has_rules: bool = True
     addresses: tuple[str, ...] = ()
     routes: tuple[str, ...] = ()
+    memory_kills: int = 0
 
 
 @cache
@@ -91,7 +92,7 @@ class FakeProbes:
         container, own, log = template["ContainerSpec"], self.hosts[node.host.name], list[LogLine]()
         self.logs[id], script = (node.host, log), container["Command"][2]
         if script == DISK_SCRIPT:
-            seconds: Iterator[list[str]] = iter([_disks(own)])
+            seconds: Iterator[list[str]] = iter([_disks(node.host, own)])
         elif script == NETWORK_SCRIPT:
             seconds = iter([_network(node.host, own)])
         elif script == MOUNTS_SCRIPT:
@@ -142,7 +143,7 @@ class FakeProbes:
     def _report(self, host: "Host", own: Condition, volumes: list[str]) -> list[str]:
         today_s = self._kernel.clock.wall_s() // DAY_S * DAY_S
         return [
-            *_disks(own),
+            *_disks(host, own),
             f"ipvs {own.ipvs}",
             f"memory {own.memory}",
             "log 40 web.1.abc",
@@ -191,8 +192,9 @@ def _network(host: "Host", own: Condition) -> list[str]:
     ]
 
 
-def _disks(own: Condition) -> list[str]:
-    return [_disk(own.disk), *2 * [_disk(own.data_disk or own.disk)], "measured"]
+def _disks(host: "Host", own: Condition) -> list[str]:
+    kills = f"oom_kill {own.memory_kills} boot-{host.started_s}"
+    return [kills, _disk(own.disk), *2 * [_disk(own.data_disk or own.disk)], "measured"]
 
 
 def _disk(disk: DiskUse) -> str:

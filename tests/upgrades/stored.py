@@ -29,6 +29,7 @@ from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.layers import CopiedBuilds
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
+from skep.model.memory_kills import ClusterKills
 from skep.model.nodes import DataDrain
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
@@ -70,6 +71,7 @@ KINDS: Mapping[str, type | None] = {
     documents.BUILDS_PATH: KnownBuilds,
     documents.COPIED_BUILDS_PATH: CopiedBuilds,
     documents.BUILD_BACKUPS_PATH: BuildBackupRecord,
+    documents.MEMORY_KILLS_PATH: ClusterKills,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.PAUSES_PATH + _SITE: PauseRecord,

@@ -7,6 +7,7 @@ import asyncio
 from functools import partial
 
 from skep.controller.clusters.event_watch import EventWatch
+from skep.controller.disks.room import BuildRoom
 from skep.controller.features.dependencies import Dependencies, Options, Server
 from skep.controller.features.wiring import build_features
 from skep.controller.loop.reconciler import Actions
@@ -74,6 +75,10 @@ class ControlPlane:
         self.deliveries = features.deliveries
         self.installation = features.installation
         self.source = features.source.source if features.source else None
+
+    @property
+    def room(self) -> BuildRoom:
+        return self._features.doctor.room
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""

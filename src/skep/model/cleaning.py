@@ -36,6 +36,9 @@ class Keep(StrEnum):
     SERVICE = "service"
     HELPER = "helper"
     RECENT_BUILD = "recent-build"
+    UNSAVED = "unsaved"
+    """On a nearly full disk: the build of an earlier revision, which no repository has."""
+    BACKUP = "backup"
     NO_REGISTRY = "no-registry"
     UNKNOWN = "unknown"
     """A registry did not say whether it has the image."""
@@ -76,7 +79,7 @@ class NodeCleaningView:
 
     The removed images take between `freedMinBytes` and `freedMaxBytes`, because images share layers.
     `diskBefore` and `diskAfter` are null unless they were measured, and `diskError` says why a measurement failed.
-    A dry run measures nothing: it has the last measurement, if any.
+    A dry run starts no job. Without SSH, it has the last measurement, if any, which is `diskAgeSeconds` old.
     `buildCacheBytes` is the size of the removed build cache. In a dry run, it is null if the node does not tell.
     """
 
@@ -91,6 +94,7 @@ class NodeCleaningView:
     disk_after: DiskUse | None = None
     disk_error: str = ""
     build_cache_bytes: int | None = 0
+    disk_age_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

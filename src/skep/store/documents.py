@@ -26,6 +26,7 @@ from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
+from skep.model.memory_kills import ClusterKills
 from skep.model.nodes import DataDrain
 from skep.model.overview import ProblemView
 from skep.model.rebuild import Rebuild
@@ -310,6 +311,9 @@ COPIED_BUILDS_PATH = "copied-builds/"
 BUILD_BACKUPS_PATH = "build-backups/"
 """The prefix of a stack's BuildBackupRecord."""
 
+MEMORY_KILLS_PATH = "memory-kills/"
+"""The prefix of a cluster's ClusterKills."""
+
 REBUILDS_PATH = "rebuilds/"
 """The prefix of a cluster's Rebuild."""
 
@@ -420,6 +424,7 @@ Document = (
     | RepositoryAccess
     | Rebuild
     | KnownBuilds
+    | ClusterKills
     | BuildBackupRecord
     | ExpectedServers
     | PauseRecord

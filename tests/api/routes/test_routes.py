@@ -459,6 +459,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/clusters",
         "/v1/clusters/{name}/accept",
         "/v1/clusters/{name}/builds",
+        "/v1/clusters/{name}/builds/clean",
         "/v1/clusters/{name}/clean",
         "/v1/clusters/{name}/doctor",
         "/v1/clusters/{name}/recover",

@@ -19,8 +19,9 @@ def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None
     """Remove unused images and build cache from all nodes.
 
     An image stays if a container, a service, a kept revision or skep itself needs it, or unless its registry confirms
-    that it has it. A build that nothing needs stays for 7 days. Containers and volumes are never removed. Exits 1 if a
-    node could not be cleaned.
+    that it has it. A build that nothing needs stays for 7 days. A nearly full disk loses it at once, and also older
+    revisions' builds that a repository has, with the containers of their ended tasks. Other containers and volumes are
+    never removed. Exits 1 if a node could not be cleaned.
 
     \b
     Examples:
@@ -102,4 +103,5 @@ def _disk(node: View) -> Iterator[str]:
         yield f"Disk not measured: {node['diskError']}"
     elif now := after or before:
         change = f"{before.percent}% -> " if before and before.percent != now.percent else ""
-        yield f"Disk {change}{now.percent}% full, {size_text(now.free_bytes)} free."
+        when = f", as measured {age(node['diskAgeSeconds'])} ago" if node.get("diskAgeSeconds") else ""
+        yield f"Disk {change}{now.percent}% full, {size_text(now.free_bytes)} free{when}."

@@ -7,7 +7,7 @@ need: a reason to keep an image, such as a container, a spec or a revision that 
 
 Read `disks.py` first. It cleans on request, measures periodically, and cleans a nearly full node by itself if the
 setting `clean_images` says so. `gauge.py` measures, `sweeps.py` removes, and `needs.py` lists the images of
-stored objects.
+stored objects. `room.py` makes room before a build or its copy, whatever that setting says.
 
 An image goes only if nothing needs it and a registry has the same build, so it can be pulled again. The needs are
 read again right before each removal, and an unreadable spec stops the cleaning.

@@ -9,21 +9,24 @@ from functools import partial
 
 from skep.controller.clusters.registry_lookups import RegistryLookups
 from skep.controller.disks.gauge import DiskGauge
-from skep.controller.disks.sweeps import ImageSweeper, Site
+from skep.controller.disks.sweeps import ImageSweeper, Scope, Site
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.revisions import attribution
 from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
+from skep.model.disks import DiskUse, NodeDisks
 from skep.model.doctor import NoReport
-from skep.model.errors import SkepError, StaleTermError
+from skep.model.errors import SkepError, StaleTermError, UnavailableError
+from skep.model.memory_kills import ClusterKills
 from skep.model.overview import DiskSummary, ProblemView
 from skep.model.views import Caller
-from skep.planner.disks import levels
+from skep.planner.disks import levels, memory_kills, room
 from skep.planner.disks.images import node_view
-from skep.planner.disks.levels import Cleaned, DiskState
+from skep.planner.disks.levels import Cleaned, DiskState, Reading
 from skep.ports import Clock
-from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode
+from skep.store.documents import MEMORY_KILLS_PATH, PROBLEMS_PATH, ReportedProblems, decode
 from skep.system.logs import log
 
 NODES_AT_ONCE = 10
@@ -37,10 +40,14 @@ FIRST_MEASURE_S = 20.0
 SOON_S = 30.0
 """The delay of the first measurement if a disk may need it. Groups have listed their machines by then."""
 
+TRUSTED_S = 900.0
+"""The age up to which a copy trusts a reading with ample room. It is above the default of `disk_check_s`."""
+
 DISKS = "disks"
 """The name of this work in problems."""
 
 _AUTOMATIC = Caller("skep", "the disk was nearly full")
+_FOR_BUILD = Caller("skep", "a build needed the room")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +84,7 @@ class Disks:
         self._states: defaultdict[str, defaultdict[str, DiskState]] = defaultdict(lambda: defaultdict(DiskState))
         self._problems: Sequence[ProblemView] = ()
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._kills = Documents(parts.store, MEMORY_KILLS_PATH, ClusterKills, is_disposable=True)
 
     # --- Requests
 
@@ -90,13 +98,66 @@ class Disks:
         async with self._locks[cluster]:
             await self._measure(sites, FIRST_MEASURE_S)
             views = await _on_each_node(sites, partial(self._clean, registries, caller))
-            self._report(cluster, sites)
+            await self._report(cluster, sites)
         return CleaningView(cluster, False, views)
 
     async def _plan(self, registries: RegistryLookups, site: Site) -> NodeCleaningView:
-        view = await self._sweep(site, registries, _never, dry_run=True)
+        is_fresh = await self._read_over_ssh(site) is not None
+        state = self._state(site)
+        view = await self._sweep(site, registries, _scope_of(state), _never, dry_run=True)
         view = await self._prune_cache(site, view, dry_run=True)
-        return levels.with_disks(view, self._state(site).reading, None)
+        age_s = 0.0 if is_fresh or state.reading is None else max(0.0, self._clock.wall_s() - state.read_s)
+        return levels.with_disks(replace(view, disk_age_s=age_s), state.reading, None)
+
+    # --- Room for builds
+
+    def take_ample(self, site: Site, needed_bytes: int) -> bool:
+        """Whether a recent reading has ample room for more work. If so, the work counts until the next reading."""
+        state = self._state(site)
+        disk = levels.images_disk(state.reading)
+        taken_bytes = state.taken_bytes + needed_bytes
+        is_recent = 0 <= self._clock.wall_s() - state.read_s < TRUSTED_S
+        if not (disk and is_recent and room.is_ample(disk, taken_bytes)):
+            return False
+        self._states[site.cluster][site.id] = replace(state, taken_bytes=taken_bytes)
+        return True
+
+    async def read(self, site: Site) -> DiskUse | None:
+        """Measure the disk of a node's images, over SSH or else with a job. None if both fail."""
+        return await self._read_over_ssh(site) or await self._read_by_job(site)
+
+    async def read_if_cheap_or_short(self, site: Site, needed_bytes: int) -> DiskUse | None:
+        """Like `read`, but run a job only if the last reading, with the work since, is short of room."""
+        if disk := await self._read_over_ssh(site):
+            return disk
+        state = self._state(site)
+        last = levels.images_disk(state.reading)
+        taken_bytes = state.taken_bytes + needed_bytes
+        self._states[site.cluster][site.id] = replace(state, taken_bytes=taken_bytes)
+        return await self._read_by_job(site) if last and room.is_short(last, taken_bytes) else None
+
+    async def remove_spare_builds(self, site: Site, needed_bytes: int) -> NodeCleaningView:
+        """Remove spare builds, and then the build cache, until a disk that was just read is no longer short.
+
+        On the builder, a removed build frees its layers only with the cache.
+        """
+        before = self._state(site).reading
+
+        def has_room() -> bool:
+            disk = levels.images_disk(self._state(site).reading)
+            return disk is not None and not room.is_short(disk, needed_bytes)
+
+        async def is_enough(removed: ImageView) -> bool:
+            await self.read(site)
+            return has_room()
+
+        view = await self._sweep(site, RegistryLookups(self._parts.login_for), Scope.SPARE, is_enough)
+        if not has_room():
+            view = await self._prune_cache(site, view)
+            await self.read(site)
+        view = levels.with_disks(view, before, self._state(site).reading)
+        await self._announce(site, view, _FOR_BUILD)
+        return view
 
     # --- Cleaning
 
@@ -107,6 +168,8 @@ class Disks:
         because the sizes of images overstate what a removal frees. The build cache goes last: without it, an
         unchanged source gives a new image, and so a release.
         """
+        if levels.percent_of(self._state(site).reading) is None:
+            await self._read_over_ssh(site)  # a full or drained node runs no job
         before = self._state(site).reading
         unmeasured: list[int] = []  # the sizes of the images removed since the last measurement
 
@@ -121,7 +184,7 @@ class Disks:
             unmeasured.clear()
             return levels.excess_bytes(self._state(site).reading) is None
 
-        view = await self._sweep(site, registries, is_enough)
+        view = await self._sweep(site, registries, _scope_of(self._state(site)), is_enough)
         if unmeasured:
             await self._measure([site])
         if caller is not _AUTOMATIC or levels.excess_bytes(self._state(site).reading) is not None:
@@ -132,15 +195,19 @@ class Disks:
         view = levels.with_disks(view, before, state.reading)
         cleaned = Cleaned(view, self._clock.monotonic_s(), levels.percent_of(state.reading) or 0)
         self._states[site.cluster][site.id] = replace(state, cleaned=cleaned)
+        await self._announce(site, view, caller)
+        return view
+
+    async def _announce(self, site: Site, view: NodeCleaningView, caller: Caller) -> None:
         if view.removed or view.build_cache_bytes:
             text = f"{levels.cleaned_text(view)}, {attribution(caller.who, caller.why)}"
             await self._parts.event_log.announce(f"cluster/{site.cluster}", "Cleaned", text)
-        return view
 
     async def _sweep(
         self,
         site: Site,
         registries: RegistryLookups,
+        scope: Scope,
         is_enough: Callable[[ImageView], Awaitable[bool]],
         *,
         dry_run: bool = False,
@@ -148,7 +215,7 @@ class Disks:
         """Sweep one node until `is_enough` says so after a removal. An error becomes part of the result."""
         seen: list[ImageView] = []
         try:
-            async with aclosing(self._parts.sweeps.sweep(site, registries, dry_run=dry_run)) as images:
+            async with aclosing(self._parts.sweeps.sweep(site, registries, scope, dry_run=dry_run)) as images:
                 async for image in images:
                     seen.append(image)
                     is_removed = image.reason is None
@@ -185,10 +252,23 @@ class Disks:
             # A job needs a write to the store. If writes fail, that has a problem of its own, and is no node's fault.
             if levels.percent_of(reading) is None and self._parts.store.failed_writes > failed_writes:
                 continue
-            state = replace(levels.with_reading(self._state(site), reading), read_s=self._clock.wall_s())
-            self._states[site.cluster][site.id] = state
-            if state.failures == 1 and isinstance(reading, NoReport):
+            self._note(site, reading)
+            if self._state(site).failures == 1 and isinstance(reading, NoReport):
                 log.info("cannot measure a disk", cluster=site.cluster, node=site.name, reason=reading.message)
+
+    async def _read_by_job(self, site: Site) -> DiskUse | None:
+        await self._measure([site], FIRST_MEASURE_S)
+        return levels.images_disk(self._state(site).reading)
+
+    async def _read_over_ssh(self, site: Site) -> DiskUse | None:
+        disk = await self._parts.gauge.over_ssh(site)
+        if disk:
+            self._note(site, levels.with_images_disk(self._state(site).reading, disk))
+        return disk
+
+    def _note(self, site: Site, reading: Reading) -> None:
+        state = levels.with_reading(self._state(site), reading)
+        self._states[site.cluster][site.id] = replace(state, read_s=self._clock.wall_s())
 
     # --- Watching
 
@@ -220,7 +300,7 @@ class Disks:
         if cluster in self._automatic:
             full = [site for site in sites if levels.needs_cleaning(self._state(site), now_s)]
             await _on_each_node(full, partial(self._clean, RegistryLookups(self._parts.login_for), _AUTOMATIC))
-        self._report(cluster, sites)
+        await self._report(cluster, sites)
 
     # --- Problems
 
@@ -228,21 +308,22 @@ class Disks:
         """Take over the disk problems of the previous leader. They stay until their nodes are measured again."""
         stored = await self._parts.store.get(PROBLEMS_PATH)
         reported = [problem for _, problem in decode(ReportedProblems, stored.value).problems] if stored else []
-        reasons = (levels.NEARLY_FULL, levels.NOT_MEASURED)
+        reasons = (levels.NEARLY_FULL, levels.NOT_MEASURED, memory_kills.KILLED)
         self._set_problems([problem for problem in reported if problem.reason in reasons])
         for problem in self._problems:
             if problem.reason == levels.NEARLY_FULL:
                 site_id = problem.subject.removeprefix(f"{problem.cluster}/")
                 self._states[problem.cluster][site_id] = DiskState(is_full=True)
 
-    def _report(self, cluster: str, sites: Sequence[Site]) -> None:
+    async def _report(self, cluster: str, sites: Sequence[Site]) -> None:
         """Replace the disks and problems of a cluster in the overview, and forget the nodes that have left.
 
         Does nothing without periodic measurements, because the report would then stay for ever.
         """
         if not self._interval_s:
             return
-        before = {problem.subject: problem for problem in self._problems if problem.cluster == cluster}
+        kills = await self._count_kills(cluster, sites)
+        before = {problem.subject: problem for problem in self._problems if problem.reason != memory_kills.KILLED}
         self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
         disks = {f"{cluster}/{site.id}": disk for site in sites if (disk := levels.summary_of(self._state(site)))}
         self._parts.show(cluster, disks)
@@ -253,12 +334,26 @@ class Disks:
             blank = levels.node_problem(cluster, site.id, site.name)
             state = self._state(site)
             found.append(levels.disk_problem(blank, state, before.get(blank.subject), now_s, is_automatic=is_automatic))
+            found.append(memory_kills.problem_of(blank, kills.nodes.get(site.id)))
         elsewhere = [problem for problem in self._problems if problem.cluster != cluster]
         self._set_problems([*elsewhere, *filter(None, found)])
+
+    async def _count_kills(self, cluster: str, sites: Sequence[Site]) -> ClusterKills:
+        """Follow the nodes' kills for memory. A store that fails, as on a full disk, must not hide the problems."""
+        readings = {site.id: self._state(site).reading for site in sites}
+        counts = {id: reading.kills if isinstance(reading, NodeDisks) else None for id, reading in readings.items()}
+        count = partial(memory_kills.with_counts, counts=counts, now_s=self._clock.wall_s())
+        with suppress(UnavailableError):
+            await self._kills.update(cluster, ClusterKills(), count)
+        return count(self._kills.known.get(cluster, ClusterKills()))
 
     def _set_problems(self, problems: Sequence[ProblemView]) -> None:
         self._problems = problems
         self._parts.publish("disks", problems)
+
+
+def _scope_of(state: DiskState) -> Scope:
+    return Scope.UNUSED_AND_SPARE if levels.is_tight(state) else Scope.UNUSED
 
 
 async def _never(removed: ImageView) -> bool:

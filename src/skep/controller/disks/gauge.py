@@ -1,4 +1,7 @@
-"""Measures disks with one script: as a job on a Swarm, and as a container on a plain Engine."""
+"""Measures disks with one script: as a job on a Swarm, and as a container on a plain Engine.
+
+Work that cannot wait for a job measures only the disk of the images, over SSH.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,7 +10,9 @@ from dataclasses import dataclass
 
 from skep.controller.disks.sweeps import Site
 from skep.controller.node_facts.facts import NodeFacts
+from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.runs.jobs import JobDriver
+from skep.model.disks import DiskUse
 from skep.model.doctor import NoReport, Obstacle
 from skep.model.errors import NoImageError, SkepError, StaleTermError
 from skep.model.json import JsonObject
@@ -16,6 +21,8 @@ from skep.model.swarm_errors import is_out_of_space
 from skep.planner.disks.levels import Reading
 from skep.planner.doctor import output
 from skep.planner.doctor.requests import DISK_MOUNT, DISK_SCRIPT
+from skep.ports import HostControl
+from skep.system.logs import log
 
 POLL_S = 0.2
 
@@ -25,6 +32,20 @@ class DiskGauge:
     """Measures how full the disks of nodes are. It creates no job whose image is unavailable."""
 
     facts: NodeFacts
+    engines: NodeEngines
+    hosts: HostControl | None
+
+    async def over_ssh(self, site: Site) -> DiskUse | None:
+        """The disk of a node's images, also if it is too full for a job. None if skep cannot log in as root."""
+        if not (self.hosts and site.node):
+            return None
+        try:
+            return await self.hosts.image_disk(await self.engines.login_of(site.cluster, site.node))
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            log.debug("cannot measure a disk over SSH", node=site.name, error=str(error))
+            return None
 
     async def measure(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
         """One reading for each of these nodes of one cluster. Every failure is a reading too."""

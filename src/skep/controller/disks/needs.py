@@ -3,12 +3,16 @@
 Objects of all clusters count: two clusters may share an engine, and `Images` are copied from the engine of skep's host.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import policy_of, rollback_target
+from skep.model.builds import is_build
 from skep.model.cleaning import Keep, NeededImage
 from skep.model.errors import RefusedError
+from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import GroupSpec, Kind, StackSpec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.planner.disks.images import images_in
@@ -29,15 +33,54 @@ class StoredNeeds:
     async def all(self) -> list[NeededImage]:
         """The needs of all objects. Raises RefusedError if a spec is unreadable, because it could need any image."""
         needs = list(self._helpers)
-        for document in await self._catalog.list():
+        for document in await self._documents():
+            needs += _needs_of(document, await self._observations.record(document.key))
+            needs += _needs_of_revisions(document, document.history)
+        return [need for need in needs if need.image]
+
+    async def when_tight(self, records: Mapping[str, BuildBackupRecord]) -> list[NeededImage]:
+        """Like `all`, but a stack's revision needs no saved build, unless a rollback would return to it.
+
+        `records` are those of one cluster, by stack.
+        """
+        needs = list(self._helpers)
+        documents = await self._documents()
+        saved = {build for document in documents for build in _saved_builds(document, records)}
+        for document in documents:
+            needs += _needs_of(document, await self._observations.record(document.key))
+            needs += _needs_of_revisions(document, _nearest_revisions(document))
+            for need in _needs_of_revisions(document, document.history):
+                if need.image not in saved:
+                    needs.append(replace(need, reason=Keep.UNSAVED) if is_build(need.image) else need)
+        return [need for need in needs if need.image]
+
+    async def _documents(self) -> Sequence[SpecDocument]:
+        documents = await self._catalog.list()
+        for document in documents:
             if document.fault:
                 raise RefusedError(f"cannot tell which images {document.key} needs: {document.fault}")
-            needs += _needs_of(document, await self._observations.record(document.key))
-        return [need for need in needs if need.image]
+        return documents
+
+
+def _saved_builds(document: SpecDocument, records: Mapping[str, BuildBackupRecord]) -> Collection[str]:
+    """The builds of a stack that were seen to be saved in the repository of its present policy."""
+    policy = policy_of(document)
+    record = records.get(document.key.name)
+    return record.snapshots.keys() if policy and record and policy.to == record.repository else ()
+
+
+def _nearest_revisions(document: SpecDocument) -> Sequence[Revision]:
+    """The revisions whose rollback must not depend on a repository. A stack speaks for its services."""
+    if document.key.kind is not Kind.STACK:
+        return () if document.owner else document.history
+    try:
+        return [rollback_target(document, None)]
+    except RefusedError:
+        return ()
 
 
 def _needs_of(document: SpecDocument, record: Record) -> Iterator[NeededImage]:
-    """The images of an object's present spec, of its last good release, and of its revisions."""
+    """The images of an object's present spec, and of its last good release."""
     name = f"{document.key.kind} {document.key.name}"
     reason, detail = _reason_to_keep(document, name)
     yield from (
@@ -47,7 +90,11 @@ def _needs_of(document: SpecDocument, record: Record) -> Iterator[NeededImage]:
     paused_images = [image for text in paused for image in _images(text)]
     for image in (record.settled_image, record.settled_image_id, *paused_images):
         yield NeededImage(image, Keep.REVISION, f"the last good release of {name}")
-    for revision in document.history:
+
+
+def _needs_of_revisions(document: SpecDocument, revisions: Sequence[Revision]) -> Iterator[NeededImage]:
+    name = f"{document.key.kind} {document.key.name}"
+    for revision in revisions:
         for image in _images_of_revision(revision):
             yield NeededImage(image, Keep.REVISION, f"revision {revision.generation} of {name}")
 

@@ -5,6 +5,7 @@ A sweep stores nothing. Each removal is complete in itself, so the next sweep co
 
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 
 from skep.controller.builds.builds import Builds
@@ -14,6 +15,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.operations.node_engines import NodeEngines
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.status.replica_views import names_of
 from skep.model.builds import is_build
 from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage
@@ -21,6 +23,7 @@ from skep.model.engine import ClusterKind, Node
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
 from skep.model.lookups import RegistryError
 from skep.planner.disks import images
+from skep.planner.disks.builds import awaited, backup_needs, ended_tasks
 from skep.ports import Engine
 
 
@@ -37,6 +40,14 @@ class Site:
     node: Node | None = None
 
 
+class Scope(Enum):
+    """The images that a sweep may remove. `planner/disks/builds.py` says which builds are spare."""
+
+    UNUSED = auto()
+    UNUSED_AND_SPARE = auto()
+    SPARE = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class ImageSweeper:
     """Finds the nodes of a cluster, and sweeps them."""
@@ -46,6 +57,7 @@ class ImageSweeper:
     engines: NodeEngines
     stored: StoredNeeds
     builds: Builds
+    transfers: StackTransferRecords
 
     async def sites(self, cluster: str) -> list[Site]:
         """All nodes or engines in any state, sorted by name."""
@@ -64,12 +76,15 @@ class ImageSweeper:
         return sorted(found, key=lambda site: (site.name, site.id))
 
     async def sweep(
-        self, site: Site, registries: RegistryLookups, *, dry_run: bool = False
+        self, site: Site, registries: RegistryLookups, scope: Scope, *, dry_run: bool = False
     ) -> AsyncGenerator[ImageView]:
         """Yield each image, oldest first, once it is kept or removed. The caller may stop at any image."""
         engine = await self.engine(site)
         held = images.oldest_first(await engine.images())
-        read_needs = partial(self._needs, site, engine, held, dry_run=dry_run)
+        if scope is Scope.SPARE:
+            held = [image for image in held if image.tags and all(map(is_build, image.tags))]
+        is_tight = scope is not Scope.UNUSED
+        read_needs = partial(self._needs, site, engine, held, is_tight=is_tight, dry_run=dry_run)
         needs = await read_needs()
         answers: dict[str, str | RegistryError] = {}
         for image in held:
@@ -87,7 +102,7 @@ class ImageSweeper:
                     are_needs_fresh = True
             reason_to_keep = decision
             if not (reason_to_keep or dry_run):
-                reason_to_keep = await _remove(engine, image)
+                reason_to_keep = await _remove(engine, image, is_tight=is_tight)
             yield images.image_view(image, reason_to_keep)
 
     async def engine(self, site: Site) -> Engine:
@@ -100,13 +115,15 @@ class ImageSweeper:
         return engine
 
     async def _needs(
-        self, site: Site, engine: Engine, held: Sequence[HeldImage], *, dry_run: bool
+        self, site: Site, engine: Engine, held: Sequence[HeldImage], *, is_tight: bool, dry_run: bool
     ) -> list[NeededImage]:
         """The images that the site's containers, its Swarm's services and all stored specs need, and recent builds.
 
         The specs are read last, because a deploy begins there.
         """
-        needs = list(images.container_needs(await engine.containers({})))
+        containers = await engine.containers({})
+        spare = ended_tasks(containers, held) if is_tight else []
+        needs = list(images.container_needs(container for container in containers if container not in spare))
         if site.node:
             try:
                 manager = await self.clusters.manager(site.cluster)
@@ -115,13 +132,23 @@ class ImageSweeper:
                 self.clusters.doubt(site.cluster)
                 raise
         builds = [tag for image in held for tag in image.tags if is_build(tag)]
-        needs += await self.builds.recent(site.cluster, builds, dry_run=dry_run)
-        return images.by_reason([*needs, *await self.stored.all()])
+        recent = await self.builds.recent(site.cluster, builds, dry_run=dry_run)
+        records = self.builds.backup_records.known
+        for transfers in self.transfers.all():
+            needs += backup_needs(held, transfers, records.get(transfers.stack))
+        if not is_tight:
+            return images.by_reason([*needs, *recent, *await self.stored.all()])
+        needs += awaited(builds, await self.builds.known(site.cluster), self.builds.parts.clock.wall_s())
+        own = {stack: record for stack, record in records.items() if record.cluster == site.cluster}
+        return images.by_reason([*needs, *await self.stored.when_tight(own)])
 
 
-async def _remove(engine: Engine, image: HeldImage) -> NeededImage | None:
+async def _remove(engine: Engine, image: HeldImage, *, is_tight: bool) -> NeededImage | None:
     """Remove the image. If the engine refuses, return its reason."""
+    holders = ended_tasks(await engine.containers({}), [image]) if is_tight else []
     try:
+        for container in holders:
+            await engine.remove_container(container.id, keep_volumes=True)
         await engine.remove_image(image)
     except ConflictError as error:
         return NeededImage(image.id, Keep.REFUSED, str(error))

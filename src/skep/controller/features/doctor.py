@@ -4,6 +4,7 @@ from skep.controller.automation.doctor_schedules import DoctorSchedules
 from skep.controller.disks.disks import DISKS, DiskParts, Disks
 from skep.controller.disks.gauge import DiskGauge
 from skep.controller.disks.needs import StoredNeeds
+from skep.controller.disks.room import BuildRoom
 from skep.controller.disks.sweeps import ImageSweeper
 from skep.controller.doctor.doctor import Doctor
 from skep.controller.doctor.forming import Forming
@@ -47,13 +48,14 @@ class DoctorFeature(Feature):
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
-        sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs, core.builds)
-        gauge = DiskGauge(core.node_facts)
+        sweeps = ImageSweeper(world.clusters, world.static, core.node_engines, needs, core.builds, core.stack_records)
+        gauge = DiskGauge(core.node_facts, core.node_engines, world.host_control)
         show = core.status.monitor.set_disks
         parts = DiskParts(
             sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor, show
         )
         self.disks = Disks(parts, options.disk_check_s, options.clean_images)
+        self.room = BuildRoom(self.disks, sweeps)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.doctor.records.begin()

@@ -35,6 +35,7 @@ class DiskState:
     """The last reading of a node, its wall time `read_s`, and the number of failed ones in a row.
 
     A disk `is_full` from the upper level until it is down to the lower one. So a disk at the limit alerts only once.
+    Copies of builds may have added `taken_bytes` since the reading.
     """
 
     reading: Reading | None = None
@@ -42,6 +43,7 @@ class DiskState:
     is_full: bool = False
     cleaned: Cleaned | None = None
     read_s: float = 0.0
+    taken_bytes: int = 0
 
 
 def summary_of(state: DiskState) -> DiskSummary | None:
@@ -59,6 +61,21 @@ def percent_of(reading: Reading | None) -> int | None:
     return 100 if reading and reading.obstacle is Obstacle.NO_SPACE else None
 
 
+def images_disk(reading: Reading | None) -> DiskUse | None:
+    """The disk of the images, or None if unknown."""
+    return reading.images if isinstance(reading, NodeDisks) else None
+
+
+def with_images_disk(reading: Reading | None, disk: DiskUse) -> NodeDisks:
+    """The reading after a measurement of only the images' disk."""
+    return replace(reading, images=disk) if isinstance(reading, NodeDisks) else NodeDisks(disk)
+
+
+def is_tight(state: DiskState) -> bool:
+    """Whether the images' disk is nearly full, so that a cleaning also removes spare builds."""
+    return state.is_full and (percent_of(state.reading) or 0) > CLEAN_PERCENT
+
+
 def with_reading(state: DiskState, reading: Reading) -> DiskState:
     """The state after a measurement. A node that takes no jobs has not failed."""
     has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
@@ -73,7 +90,7 @@ def needs_cleaning(state: DiskState, now_s: float) -> bool:
     """Whether an automatic cleaning begins."""
     percent = percent_of(state.reading)
     last = _recent(state, now_s)
-    if percent is None or percent <= CLEAN_PERCENT or not state.is_full:
+    if percent is None or not is_tight(state):
         return False
     return last is None or bool(last.view.error) or percent > last.percent
 
@@ -99,8 +116,8 @@ def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | 
     last = after or before
     return replace(
         view,
-        disk_before=before.images if isinstance(before, NodeDisks) else None,
-        disk_after=after.images if isinstance(after, NodeDisks) else None,
+        disk_before=images_disk(before),
+        disk_after=images_disk(after),
         disk_error=last.message if isinstance(last, NoReport) else "",
     )
 

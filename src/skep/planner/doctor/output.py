@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from skep.model.disks import DiskUse, NodeDisks
+from skep.model.disks import DiskUse, NodeDisks, disk_of_stat
 from skep.model.doctor import HostNetwork, Ipvs, NodeReport, NoReport, Obstacle, Validity
 from skep.model.engine import Node
 from skep.model.host_networks import own_addresses, ranges, routed
 from skep.model.logs import SECOND_NS, LogLine
+from skep.model.memory_kills import KillCount
 from skep.model.nodes import availability_of
 from skep.model.runs import JobPart, RunState
 from skep.model.swarm_errors import is_failed_pull, is_out_of_space
@@ -79,10 +80,14 @@ def _numbers(words: Sequence[str], count: int) -> list[int] | None:
 
 def _file_systems(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
     rows = filter(None, (_numbers(words, 6) for words in _words_after(log, "disk")))
-    return tuple(
-        DiskUse(blocks * block, (blocks - unused) * block, free * block, inodes, inodes_free)
-        for block, blocks, unused, free, inodes, inodes_free in rows
-    )
+    return tuple(map(disk_of_stat, rows))
+
+
+def _kills(log: Sequence[LogLine]) -> KillCount | None:
+    match next(_words_after(log, "oom_kill"), None):
+        case [total, boot_id] if total.isdecimal():
+            return KillCount(boot_id, int(total))
+    return None
 
 
 def disks(log: Sequence[LogLine]) -> NodeDisks | None:
@@ -93,7 +98,7 @@ def disks(log: Sequence[LogLine]) -> NodeDisks | None:
     if not found:
         return None
     others = (disk for disk in found if not _is_same(disk, found[0]))
-    return NodeDisks(found[0], max(others, key=lambda disk: disk.level, default=None))
+    return NodeDisks(found[0], max(others, key=lambda disk: disk.level, default=None), _kills(log))
 
 
 def _is_same(disk: DiskUse, other: DiskUse) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.model.disks import STAT_FORMAT
 from skep.model.engine import Node
 from skep.model.host_networks import LIST_ROUTES
 from skep.model.json import Json, JsonObject
@@ -12,8 +13,11 @@ from skep.planner.render.service_spec import if_set
 LIFE_S = 300
 """A container ends by itself after this time, even if no server is left to remove it."""
 
-DISK_SCRIPT = "stat -f -c 'disk %S %b %f %a %c %d' / /etc/hostname /volume && echo measured"
-"""Prints the space and inodes of the file systems at three paths.
+DISK_SCRIPT = f"""
+echo "$(grep '^oom_kill ' /proc/vmstat) $(cat /proc/sys/kernel/random/boot_id)"
+stat -f -c '{STAT_FORMAT}' / /etc/hostname /volume && echo measured
+"""
+"""Prints the kernel's count of kills for memory, and the space and inodes of the file systems at three paths.
 
 These paths lie with the images, the containers' logs and the volumes. Each may be on a disk of its own.
 """

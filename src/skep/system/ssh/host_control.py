@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing, suppress
 
+from skep.model.disks import DiskUse
 from skep.model.errors import RejectedError, UnavailableError, shortened
 from skep.model.firewall import FirewallTable
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
@@ -18,6 +19,7 @@ from skep.model.maintenance import PortReply
 from skep.specs.endpoints import ssh_target
 from skep.system.nftables import LIST_TABLE, read_table
 from skep.system.ssh.connections import Ssh
+from skep.system.ssh.image_disk import MEASURE, read_disk
 
 COMMANDS = "/var/lib/skep-host/commands"
 REBOOTS = "/run/skep-host"
@@ -241,6 +243,10 @@ class SshHostControl:
 
     async def firewall(self, endpoint: str) -> FirewallTable | None:
         return read_table(await self._run(endpoint, "read the firewall", f"{LIST_TABLE} || true"))
+
+    async def image_disk(self, endpoint: str) -> DiskUse:
+        engine = shlex.quote(f"unix://{ssh_target(endpoint).path or '/var/run/docker.sock'}")
+        return read_disk(await self._run(endpoint, "measure the disk", f"export DOCKER_HOST={engine}{MEASURE}"))
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         replies = dict.fromkeys(ports, PortReply.NONE)
