@@ -100,7 +100,7 @@ def test_an_endless_response_is_refused(
 ) -> None:
     monkeypatch.setattr(blocking_http, "ANSWER_BYTES_MAX", 1 << 20)
     with socket.socket(socket.AF_UNIX) as closed, pytest.raises(ResponseError, match="longer than 1 MiB"):
-        read(Stream(closed, REQUEST, io.BytesIO(HEADS[0] + head + b"x" * (2 << 20)).read))
+        read(Stream(closed, io.BytesIO(HEADS[0] + head + b"x" * (2 << 20)).read))
 
 
 def test_a_request_is_whole() -> None:

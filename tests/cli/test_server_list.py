@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -29,6 +30,7 @@ from tests.api.tls_certificates import Pair, Subject, TestAuthority
 from tests.api.tls_running import tls_running
 from tests.cli.shell import Result, Shell, run_skep
 from tests.cli.test_wait import DONE, as_json
+from tests.e2e.waiting import eventually
 from tests.server_thread import DEADLINE_S
 
 STALE = "Skep-Stale: 75\r\n"
@@ -220,6 +222,50 @@ def test_a_stream_leaves_a_server_that_freezes(tmp_path: Path, monkeypatch: pyte
         with pytest.raises(ConnectionLostError, match="/a: it stopped responding"):
             next(events)
         assert list(stream) == [("message", 2)]
+
+
+# --- Round trips
+
+
+def test_only_a_read_soon_after_a_response_needs_no_probe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    probes = Mock(wraps=server_list._probed)
+    monkeypatch.setattr(server_list, "_probed", probes)
+    monkeypatch.setattr(server_list, "RECENT_S", DEADLINE_S)
+    with scripted(tmp_path / "a", response([])):
+        client = find_client({"server": f"{tmp_path}/a,{tmp_path}/b"})
+        client.get("/first")
+        client.get("/second")
+        assert probes.call_count == 1
+        client.post("/change")
+        assert probes.call_count == 2
+        monkeypatch.setattr(server_list, "RECENT_S", 0)
+        client.get("/later")
+        assert probes.call_count == 3
+
+
+def test_reads_leave_together_and_no_response_is_reused(tmp_path: Path) -> None:
+    with scripted(tmp_path / "a", *map(response, range(5))) as requests:
+        client = find_client({"server": f"{tmp_path}/a,{tmp_path}/b"})
+        with client.reading_together("/first", "/second", "/unused"):
+            assert client.get("/first") == 0
+            eventually(lambda: len(requests), 3)
+            assert client.get("/second") == 1
+            assert client.get("/second") == 3
+        assert client.get("/unused") == 4
+
+
+@pytest.mark.parametrize("failure", [HANG_UP, FREEZE, UNAVAILABLE, response("old", STALE)], ids=range(4))
+def test_a_read_that_left_early_moves_to_the_next_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failure: bytes
+) -> None:
+    with scripted(tmp_path / "a", response("a"), failure, response("a")), scripted(tmp_path / "b", response("b")):
+        client = find_client({"server": f"{tmp_path}/a,{tmp_path}/b"})
+        with client.reading_together("/second", "/third"):
+            assert client.get("/first") == "a"
+            if failure is FREEZE:
+                monkeypatch.setattr(server_list, "QUIET_S", 0.01)
+                monkeypatch.setattr(server_list, "HEAD_START_S", 0.01)
+            assert [client.get("/second"), client.get("/third")] == ["b", "b"]
 
 
 # --- Changes of leader

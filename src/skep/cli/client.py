@@ -5,7 +5,7 @@ import os
 import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from os import PathLike
 from socket import AF_UNIX, SOCK_STREAM, socket
 from typing import Any
@@ -100,6 +100,10 @@ class Client:
 
     def delete(self, path: str) -> Any:
         return self._call("DELETE", path, None, TIMEOUT_S)
+
+    def reading_together(self, *paths: str) -> AbstractContextManager[None]:
+        """Let a block that changes nothing `get` these paths in one round trip. A local socket has none to save."""
+        return nullcontext()
 
     def each(self) -> list["Client"]:
         """A separate client for each server."""

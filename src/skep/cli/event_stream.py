@@ -7,7 +7,7 @@ from typing import Any
 
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, stale_age_s
-from skep.system.blocking_http import ResponseError, Stream
+from skep.system.blocking_http import ResponseError, Stream, send
 
 SILENCE_S = 60.0
 """The longest silence of a stream. The server sends a heartbeat every 15 s, so a longer one means that it hangs."""
@@ -58,7 +58,8 @@ class EventStream:
         request = api_request("GET", self._path, headers=asked)
         receive = self._client.receiver(connection, self._timeout_s)
         with self._client.waiting(self._path):
-            response = Stream(connection, request, receive)
+            send(connection, request)
+            response = Stream(connection, receive)
         self.stale_s = stale_age_s(response.headers)
         if response.status == 503:
             self._client.move_on()

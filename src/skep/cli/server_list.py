@@ -4,7 +4,8 @@ import json
 import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import groupby
 from queue import Empty, SimpleQueue
 from socket import socket
@@ -12,7 +13,7 @@ from socket import socket
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, UnusableError, stale_age_s
 from skep.cli.errors import CommandError, NoServerError, unreachable
-from skep.system.blocking_http import Request, Response, ResponseError, exchange
+from skep.system.blocking_http import Request, Response, ResponseError, exchange, read_response, send
 
 HEAD_START_S = 1.0
 """After this time the next server is tried as well. The first to respond is used, so a slow one is not ruled out."""
@@ -26,8 +27,14 @@ SECOND_OPINION_S = 2.0
 QUIET_S = 2.0
 """After this silence in a read, the client checks that the server is still alive."""
 
+RECENT_S = 2.0
+"""For this time after a server's response, a read goes to it without `PROBE`."""
+
+AHEAD_MAX = 16
+"""The most reads that leave together with one request."""
+
 PROBE = api_request("GET", "/healthz", headers={"Connection": "keep-alive"})
-"""Precedes each request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
+"""Precedes a request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
 rejected certificate only after the handshake. A change that was sent to such a server could not be sent again."""
 
 _ASKING = threading.Lock()
@@ -48,7 +55,17 @@ class ServerList(Client):
         self._cert_path = cert_path
         self._advice = advice
         self._frozen: Client | None = None
+        self._responded_s: dict[Client, float] = {}
+        self._ahead = _ReadsAhead()
         self._use(servers[0])
+
+    @contextmanager
+    def reading_together(self, *paths: str) -> Iterator[None]:
+        added = self._ahead.expect(paths)
+        try:
+            yield
+        finally:
+            self._ahead.drop(added)
 
     def each(self) -> list[Client]:
         return [ServerList([server], self._cert_path) for server in self._servers]
@@ -109,16 +126,23 @@ class ServerList(Client):
         responses: dict[Client, Response] = {}
         while left:
             limit_s = min(timeout_s, SECOND_OPINION_S if responses else CONNECT_S)
+            sent = self._ahead.take(left[0], request, timeout_s)
             try:
-                server, connection = self._connect(left, limit_s, errors, timeout_s)
+                server, connection = sent or self._connect(left, limit_s, errors, timeout_s, is_read=is_read)
             except CommandError:
                 break
             left = [other for other in left if other is not server and other not in errors]
             try:
+                if not sent:
+                    send(connection, request)
+                    self._ahead.send_to(server)
                 receive = self._watched(connection, timeout_s, [server, *left]) if is_read else None
-                response = exchange(connection, request, receive)
+                response = read_response(connection, receive)
                 responses[server] = response
+                self._responded_s[server] = time.monotonic()
             except (OSError, ResponseError) as error:
+                self._responded_s.pop(server, None)
+                self._ahead.discard_responses()
                 if not is_read:
                     raise self.failed_change(error, timeout_s) from error
                 errors[server] = server.explained(error)
@@ -128,6 +152,7 @@ class ServerList(Client):
             lacks_leader = _age_s(response) >= 0 if is_read else _reached_no_leader(response)
             if not lacks_leader:
                 return response
+            self._ahead.discard_responses()
         if not responses:
             raise self._unreachable(errors)
         best = min(responses, key=lambda other: _age_s(responses[other]))
@@ -135,13 +160,20 @@ class ServerList(Client):
         return responses[best]
 
     def _connect(
-        self, servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception], timeout_s: float
+        self,
+        servers: Sequence[Client],
+        limit_s: float,
+        errors: dict[Client, Exception],
+        timeout_s: float,
+        *,
+        is_read: bool = False,
     ) -> tuple[Client, socket]:
         """Connect to the first server that responds, and make it the current one.
 
         If none does, the logins that may ask the user a question get another try.
         """
-        found = _first_to_respond(servers, limit_s, errors)
+        is_recent = time.monotonic() - self._responded_s.get(servers[0], -math.inf) < RECENT_S
+        found = _first_to_respond(servers, limit_s, errors, servers[0] if is_read and is_recent else None)
         if found is None and (asking := [server for server in servers if server.allow_prompts()]):
             with _ASKING:
                 found = _first_to_respond(asking, limit_s, errors)
@@ -187,6 +219,54 @@ class ServerList(Client):
         return kind("\n".join(filter(None, [*lines, self._advice])))
 
 
+class _ReadsAhead:
+    """The reads that a command is about to make. They leave with its next request, each on a connection of its own.
+
+    A response is used at most once, and only while its server is still the first choice.
+    """
+
+    def __init__(self) -> None:
+        self._unsent: list[str] = []
+        self._sent: dict[str, tuple[Client, socket]] = {}
+
+    def expect(self, paths: Sequence[str]) -> list[str]:
+        """Add these paths, and return those that are new."""
+        new = [path for path in dict.fromkeys(paths) if path not in self._unsent and path not in self._sent]
+        self._unsent += new
+        return new
+
+    def drop(self, paths: Sequence[str]) -> None:
+        self._unsent = [path for path in self._unsent if path not in paths]
+        for path in self._sent.keys() & paths:
+            _, connection = self._sent.pop(path)
+            connection.close()
+
+    def discard_responses(self) -> None:
+        """Forget the reads that were sent. Their responses would repeat an outage that may be over by their turn."""
+        self.drop([*self._sent])
+
+    def send_to(self, server: Client) -> None:
+        """Send the expected reads. After a failure, the others are made in their turn, which reports it."""
+        paths = self._unsent[:AHEAD_MAX]
+        del self._unsent[:AHEAD_MAX]
+        with suppress(OSError):
+            for path in paths:
+                with ExitStack() as on_error:
+                    connection = on_error.enter_context(server.open(QUIET_S))
+                    send(connection, api_request("GET", path))
+                    on_error.pop_all()
+                self._sent[path] = server, connection
+
+    def take(self, server: Client, request: Request, timeout_s: float) -> tuple[Client, socket] | None:
+        """The server and the connection, if this request was sent there. Otherwise the caller has to send it."""
+        asked, connection = self._sent.get(request.path, (None, None))
+        if connection is None or asked is not server or request.method != "GET":
+            self.drop([request.path])
+            return None
+        connection.settimeout(timeout_s)
+        return self._sent.pop(request.path)
+
+
 def _age_s(response: Response) -> float:
     """The age of a response's data: negative for current data, and infinite for none."""
     if response.status == 503:
@@ -211,14 +291,15 @@ def _reason(error: Exception) -> str:
 
 
 def _first_to_respond(
-    servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception]
+    servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception], unprobed: Client | None = None
 ) -> tuple[Client, socket] | None:
     """The first server to respond and its connection, or None. Adds the failures to `errors`.
 
     A login that may prompt runs alone, so that questions neither mix nor vanish during the answer.
+    For the server `unprobed`, an open connection counts as a response.
     """
     for _, rivals in groupby(servers, lambda server: server.may_prompt and server):
-        if found := _Race(limit_s).run(list(rivals), errors):
+        if found := _Race(limit_s, unprobed).run(list(rivals), errors):
             return found
     return None
 
@@ -226,7 +307,8 @@ def _first_to_respond(
 class _Race:
     """Connects to one server after the other, without waiting long for any. Threads also bound a name's lookup."""
 
-    def __init__(self, limit_s: float) -> None:
+    def __init__(self, limit_s: float, unprobed: Client | None) -> None:
+        self._unprobed = unprobed
         self._limit_s = limit_s
         self._results: SimpleQueue[tuple[Client, socket | Exception]] = SimpleQueue()
         self._lock = threading.Lock()
@@ -260,7 +342,7 @@ class _Race:
     def _try(self, server: Client) -> None:
         result: socket | Exception
         try:
-            result = _probed(server, self._limit_s)
+            result = server.open(self._limit_s) if server is self._unprobed else _probed(server, self._limit_s)
         except (OSError, ResponseError) as error:
             result = server.explained(error)
         with self._lock:

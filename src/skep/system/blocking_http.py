@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPResponse, LineTooLong
 from socket import socket
-from typing import Any
+from typing import Any, cast
 
 READ_BYTES = 1 << 16
 HEAD_BYTES_MAX = 1 << 16
@@ -49,20 +49,41 @@ class Response:
 
 def exchange(connection: socket, request: Request, receive: Receive | None = None) -> Response:
     """Send a request, and read its whole response."""
-    response = Stream(connection, request, receive)
+    send(connection, request)
+    return read_response(connection, receive)
+
+
+def send(connection: socket, request: Request) -> None:
+    """Send a request, without waiting for its response."""
+    http = HTTPConnection("")
+    http.sock = _Wire(connection, connection.recv)
+    length = {} if request.body is None else {"Content-Length": str(len(request.body))}
+    try:
+        http.putrequest(request.method, request.path, skip_host=True, skip_accept_encoding=True)
+        for name, value in {**request.headers, **length}.items():
+            http.putheader(name, value)
+    except (HTTPException, ValueError) as error:
+        raise ResponseError("the request is not HTTP") from error
+    http.endheaders(request.body)
+
+
+def read_response(connection: socket, receive: Receive | None = None) -> Response:
+    """Read the whole response to the request that was sent."""
+    response = Stream(connection, receive)
     return Response(response.status, response.headers, response.read())
 
 
 class Stream:
-    """A response whose body is read on demand. The constructor sends the request, and reads the status and headers.
+    """A response whose body is read on demand. The constructor reads the status and headers.
 
     The names of the headers are in lower case.
     """
 
-    def __init__(self, connection: socket, request: Request, receive: Receive | None = None) -> None:
+    def __init__(self, connection: socket, receive: Receive | None = None) -> None:
         self._wire = _Wire(connection, receive or connection.recv)
+        self._response = HTTPResponse(cast("socket", self._wire))
         with self._reading(HEAD_BYTES_MAX, _LONG_HEAD):
-            self._response = _send(self._wire, request)
+            self._response.begin()
         if self._wire.has_ended:  # http.client takes the end of the connection for the end of the headers
             raise ConnectionResetError(_ENDED)
         self.status = self._response.status
@@ -134,14 +155,3 @@ class _Wire(io.RawIOBase):
 
     def close(self) -> None:
         """Do nothing: the connection belongs to the caller."""
-
-
-def _send(wire: _Wire, request: Request) -> HTTPResponse:
-    http = HTTPConnection("")
-    http.sock = wire
-    http.putrequest(request.method, request.path, skip_host=True, skip_accept_encoding=True)
-    length = {} if request.body is None else {"Content-Length": str(len(request.body))}
-    for name, value in {**request.headers, **length}.items():
-        http.putheader(name, value)
-    http.endheaders(request.body)
-    return http.getresponse()

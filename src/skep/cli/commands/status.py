@@ -12,6 +12,9 @@ from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 from skep.installation.selection import site_command
 
+DOMAINS_PATH = "/v1/domains"
+UNMANAGED_PATH = "/v1/unmanaged-stacks"
+
 
 def status(client: Client, form: str) -> None:
     """Show the status of all domains, groups, stacks and workloads.
@@ -27,20 +30,24 @@ def status(client: Client, form: str) -> None:
       skep status -o wide
       skep status -o json
     """
-    found = client.get("/v1/status?fresh=true")
+    is_data = form in ("json", "yaml")
+    other_parts = [DOMAINS_PATH] if is_data else [source_tables.PATH, UNMANAGED_PATH, DOMAINS_PATH]
+    with client.reading_together(*other_parts):
+        found = client.get("/v1/status?fresh=true")
+        data = _with_last_outage(client, found) if is_data else found
+        emit(data, form, lambda: _lines(client, found, wide=form == "wide"))
 
-    def lines() -> list[str]:
-        rest = _status_lines(found, _source(client), _unmanaged(client), wide=form == "wide")
-        listed = domain_lines(tables.objects(found))
-        return [*listed, *_outages(client), "", *rest] if listed else rest
 
-    emit(_with_last_outage(client, found) if form in ("json", "yaml") else found, form, lines)
+def _lines(client: Client, found: View, *, wide: bool) -> list[str]:
+    rest = _status_lines(found, _source(client), _unmanaged(client), wide)
+    listed = domain_lines(tables.objects(found))
+    return [*listed, *_outages(client), "", *rest] if listed else rest
 
 
 def _with_last_outage(client: Client, found: View) -> View:
     """The status with `lastOutage`, which is null if none was seen, and absent if the history cannot be read."""
     try:
-        histories = client.get("/v1/domains") if domains(tables.objects(found)) else []
+        histories = client.get(DOMAINS_PATH) if domains(tables.objects(found)) else []
     except CommandError as error:
         for line in _omitted(error, "warning: cannot show the last outage"):
             CommandError(line).show()
@@ -50,7 +57,7 @@ def _with_last_outage(client: Client, found: View) -> View:
 
 def _outages(client: Client) -> list[str]:
     try:
-        return outage_lines(client.get("/v1/domains"))
+        return outage_lines(client.get(DOMAINS_PATH))
     except CommandError as error:
         return _omitted(error, "Cannot show the last outage")
 
@@ -73,7 +80,7 @@ def _omitted(error: CommandError, heading: str) -> list[str]:
 
 def _unmanaged(client: Client) -> list[str]:
     try:
-        stacks = client.get("/v1/unmanaged-stacks")
+        stacks = client.get(UNMANAGED_PATH)
     except CommandError as error:
         return _omitted(error, "\nCannot list the stacks that run without skep")
     rows = tuple(

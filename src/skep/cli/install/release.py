@@ -1,10 +1,11 @@
 """The calls of `skep deploy` to the servers' API. The plan and the deploys are those of an install."""
 
 import time
-from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import TypeVar
 
+from skep.cli.api_requests import path_of
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import ancestry_warnings, announce_or_warn, builds_of
@@ -14,11 +15,10 @@ from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import pending_repositories
 from skep.cli.install.servers import SERVERS_PATH
 from skep.cli.install.source import source_of
-from skep.cli.install.stacks.comparison import Comparison
-from skep.cli.install.stacks.deploys import deliver_stacks
-from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.install.stacks.deploys import Delivered, deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
-from skep.cli.install.stacks.server import StackServer
+from skep.cli.install.stacks.server import object_paths
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.cli.wait import Goal, wait_for
@@ -68,10 +68,13 @@ class ApiRelease:
 
     def preview(self, servers: Sequence[SshTarget]) -> Preview:
         self._servers = servers
-        self._with_retries(self._require_installed)
-        self._with_retries(self._require_repositories)
-        warnings = self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds_of(self.chosen)))
-        self._plan = plan_stacks(self._client, self.stacks, self.options)
+        builds = builds_of(self.chosen)
+        running = [path_of("workload", f"{build.stack}_{build.service}") for build in builds]
+        with self._client.reading_together(SERVERS_PATH, *running, *object_paths(self.options)):
+            self._with_retries(self._require_installed)
+            self._with_retries(self._require_repositories)
+            warnings = self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds))
+            self._plan = plan_stacks(self._client, self.stacks, self.options)
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in self.stacks})
         notes = (f"stack/{plain(name)}: skipped. It has errors" for name in unread)
         return Preview({"Stacks": [*self._plan.lines, *notes, *warnings]}, content_differs=self._plan.has_work)
@@ -101,18 +104,17 @@ class ApiRelease:
         require_lock()
         self._has_delivered = True
         announce_or_warn(self._client, self.settings.name, builds_of(self.chosen))
-        deployed = deliver_stacks(
+        delivered = deliver_stacks(
             self._client, self.stacks, self.options, told=self._plan.lines, require_lock=require_lock
         )
-        self._require_running(deployed)
+        self._require_running(delivered)
 
-    def _require_running(self, deployed: Collection[str]) -> None:
+    def _require_running(self, delivered: Delivered) -> None:
         """Raise CommandError unless each stack runs the folder's version, also one that needed no deploy."""
-        server = StackServer(self._client, self.stacks, replace(self.options, pull=Pull.NO))
-        found = self._with_retries(lambda: Comparison(server))
+        found = delivered.comparison
         if failures := found.not_running():
             raise CommandError("\n".join(failures))
-        untouched = sorted(found.generations.keys() - deployed)
+        untouched = sorted(found.generations.keys() - delivered.deployed)
         if goals := [Goal(f"stack/{name}", found.generations[name]) for name in untouched]:
             wait_for(self._client, goals, self.options.timeout_s, names_domains=False)
 

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from skep.cli.board import active_board
@@ -21,6 +21,14 @@ from skep.specs.compose.folder import FolderStack
 T = TypeVar("T")
 
 
+@dataclass(frozen=True, slots=True)
+class Delivered:
+    """The names of the stacks that were deployed, and the folder's comparison with the server after that."""
+
+    deployed: Collection[str]
+    comparison: Comparison
+
+
 def deliver_stacks(
     client: Client,
     stacks: Sequence[FolderStack],
@@ -28,8 +36,8 @@ def deliver_stacks(
     *,
     told: Collection[str] = (),
     require_lock: Callable[[], None] = lambda: None,
-) -> Collection[str]:
-    """Deploy the due stacks, wait for each, and return their names. The plan's lines in `told` are not repeated.
+) -> Delivered:
+    """Deploy the due stacks, and wait for each. The plan's lines in `told` are not repeated.
 
     A stack that fails or is blocked holds back no other. Raises one CommandError for all that were not seen to succeed.
     In a rebuild the server orders the stacks' starts, so all are sent at once and restore together.
@@ -55,7 +63,7 @@ def deliver_stacks(
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise CommandError("\n".join(failures))
-    return found.due.keys()
+    return Delivered(found.due.keys(), after)
 
 
 class _Deploys:

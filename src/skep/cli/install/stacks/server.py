@@ -28,6 +28,10 @@ from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
 from skep.specs.stack_service import workload_of
 
+_DELIVERIES_PATH = "/v1/deliveries"
+_STATUS_PATH = "/v1/status"
+_UNMANAGED_PATH = "/v1/unmanaged-stacks"
+
 _NEWER_FIELDS = (".Options.Domains", ".Options.Hidden", "newRepositories")
 """The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
 
@@ -100,10 +104,11 @@ class StackServer:
     def objects(self) -> ServerObjects:
         """Read all that the server has, except the skipped stacks."""
         skipped = self.options.skipped
-        deliveries = {view["stack"]: _delivery(view) for view in self.client.get("/v1/deliveries")}
-        views = [view for view in objects(self.client.get("/v1/status")) if not view["removed"]]
+        with self.client.reading_together(*object_paths(self.options)):
+            deliveries = {view["stack"]: _delivery(view) for view in self.client.get(_DELIVERIES_PATH)}
+            views = [view for view in objects(self.client.get(_STATUS_PATH)) if not view["removed"]]
+            unmanaged = () if self.options.named else self.client.get(_UNMANAGED_PATH)
         stacks = (view for view in views if view["kind"] == "stack" and view["name"] not in skipped)
-        unmanaged = () if self.options.named else self.client.get("/v1/unmanaged-stacks")
         return ServerObjects(
             stacks={view["name"]: _deployed_stack(view) for view in stacks},
             deliveries=deliveries,
@@ -184,6 +189,11 @@ class StackServer:
 
 
 # --- Requests
+
+
+def object_paths(options: StackOptions) -> list[str]:
+    """The paths that `StackServer.objects` reads."""
+    return [_DELIVERIES_PATH, _STATUS_PATH, *([] if options.named else [_UNMANAGED_PATH])]
 
 
 def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
