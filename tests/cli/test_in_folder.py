@@ -16,9 +16,11 @@ from skep.cli.completion import complete_names
 from skep.cli.find_server import find_client
 from skep.cli.install import servers
 from skep.cli.install.leader import ApiLeader
+from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.stacks.options import NO_OPTIONS
 from skep.cli.install.terminal import Terminal as Console
+from skep.cli.polling import poll
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.system.server_socket import SUDO_NAME
@@ -30,6 +32,7 @@ from tests.cli.ssh_host import SshHost, ssh_host
 from tests.cli.terminal import Terminal
 from tests.cli.test_process import SERVER_CODE
 from tests.e2e.waiting import eventually
+from tests.engines.sshd import closing_ssh
 from tests.installation.folders import make_folder, use_home
 from tests.other_user import as_somebody_else
 from tests.server_thread import DEADLINE_S
@@ -136,6 +139,20 @@ def test_an_install_logs_in_to_one_server_for_all_its_requests(
         leader.announce([second, first])
         leader.announce([third, second, first])
     assert host.logins == 1
+
+
+async def test_the_api_shares_a_login_and_outlasts_it(host: SshHost, folder: Folder) -> None:
+    target = folder.hosts()[0].target
+    async with closing_ssh(("ssh",)) as ssh:
+        await ssh.run(target, "true", timeout_s=DEADLINE_S)
+        with closing(ServerLogins(ssh.sharing_options)) as logins:
+            logins.begin(target)
+            client = logins.client([target])
+            client.get("/v1/status")
+            assert host.logins == 1
+            await ssh.close()
+            next(poll(client, lambda: client.get("/v1/status"), print))
+            assert host.logins == 2
 
 
 def test_missing_servers_name_the_install(host: SshHost, folder: Folder, tmp_path: Path) -> None:

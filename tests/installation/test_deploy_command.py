@@ -1,5 +1,7 @@
-"""The input that `skep deploy` refuses before it logs in to a host."""
+"""The input that `skep deploy` refuses without asking a host."""
 
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
@@ -25,6 +27,13 @@ def refusal(folder: Folder, *names: str) -> str:
     assert result.code == 1
     assert contents(folder.path) == before
     return result.err
+
+
+def test_the_logins_wait_for_no_model() -> None:
+    program = "import sys, skep.cli.commands.deploy; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert "skep.system.ssh.connections" in loaded
+    assert not {"skep.model.spec", "skep.model.stack", "cryptography"} & {*loaded}
 
 
 def test_a_new_site_needs_an_install(folder: Folder) -> None:

@@ -22,6 +22,7 @@ from skep.system.ssh.connections import CUT, OUTPUT_BYTES_MAX, Completed, Ssh, S
 from skep.system.ssh.keys import MachineKeys
 from tests.conditions import until
 from tests.docker.test_ssh import DOUBLE, answer
+from tests.e2e.waiting import eventually
 from tests.engines.sshd import Sshd, closing_ssh, sshd
 from tests.fakes.http_server import serving
 
@@ -73,6 +74,27 @@ async def failure(command: tuple[str, ...], target: SshTarget) -> SshError:
             await ssh.run(target, "true", timeout_s=30)
     assert "\n" not in str(caught.value)
     return caught.value
+
+
+async def test_an_early_login_goes_on_while_the_loop_is_blocked(server: Sshd, ssh: Ssh) -> None:
+    await ssh.begin_logins([at(server)])
+    eventually(lambda: logins(server), 1)
+    await ssh.run(at(server), "true", timeout_s=30)
+    assert logins(server) == 1
+
+
+async def test_a_denied_early_login_is_reported_without_another_try(server: Sshd, ssh: Ssh) -> None:
+    authorized = server.folder / "authorized"
+    keys = authorized.read_text()
+    authorized.write_text("")
+    earlier_tasks = asyncio.all_tasks()
+    await ssh.begin_logins([at(server)])
+    await asyncio.wait(asyncio.all_tasks() - earlier_tasks)
+    authorized.write_text(keys)
+    with pytest.raises(SshError) as caught:
+        await ssh.run(at(server), "true", timeout_s=30)
+    assert caught.value.cause is SshCause.LOGIN_DENIED
+    assert (await ssh.run(at(server), "true", timeout_s=30)).code == 0
 
 
 async def test_scripts_share_one_login_and_report_their_own_results(server: Sshd, ssh: Ssh) -> None:

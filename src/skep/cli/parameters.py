@@ -2,7 +2,8 @@
 
 import gc
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from importlib import import_module
 from types import ModuleType
@@ -57,12 +58,18 @@ class Command:
 
 
 def _imported(name: str) -> ModuleType:
-    """Import a module, and keep the garbage collector from scanning its objects, which live as long as the process."""
     if name in sys.modules:
         return sys.modules[name]
+    with importing():
+        return import_module(name)
+
+
+@contextmanager
+def importing() -> Iterator[None]:
+    """Keep the garbage collector from scanning the objects of the block's imports. They live as long as the process."""
     gc.disable()
     try:
-        return import_module(name)
+        yield
     finally:
         gc.freeze()
         gc.enable()

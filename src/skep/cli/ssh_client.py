@@ -10,7 +10,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO
@@ -103,10 +103,13 @@ class SshClient(Client):
     def may_prompt(self) -> bool:
         return bool(self.login_s) and not (self._is_quiet or self._defers_prompts) and _has_terminal()
 
-    def begin_login(self) -> None:
-        """Start the login without waiting for it. The first request reports a failure."""
+    def begin_login(self, ssh_options: Sequence[str] = ()) -> None:
+        """Start the login without waiting for it. The first request reports a failure.
+
+        `ssh_options` hold only for this login, and not for one that follows a lost connection.
+        """
         with suppress(OSError):
-            self._current_session()
+            self._current_session(ssh_options)
 
     def allow_prompts(self) -> bool:
         with self._lock:
@@ -185,7 +188,7 @@ class SshClient(Client):
         self._pause_s = RETRY_S
         return session
 
-    def _current_session(self) -> "_Session":
+    def _current_session(self, ssh_options: Sequence[str] = ()) -> "_Session":
         with self._lock:
             if self._is_closed:
                 raise UnusableError("the command has ended")
@@ -198,7 +201,7 @@ class SshClient(Client):
                 self._pause_s = min(2 * self._pause_s, RETRY_S_MAX)
             try:
                 is_quiet = self._is_quiet or self._defers_prompts
-                self._session = _Session(self._target, is_quiet=is_quiet, as_root=self._as_root)
+                self._session = _Session(self._target, ssh_options, is_quiet=is_quiet, as_root=self._as_root)
             except FileNotFoundError as error:
                 raise UnusableError(f"cannot run ssh ({error.strerror}): install OpenSSH's client") from error
             except subprocess.TimeoutExpired as error:
@@ -242,7 +245,7 @@ def _destination(target: SshTarget) -> list[str]:
     return [*port, f"{target.user}@{target.host}" if target.user else target.host]
 
 
-def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str]:
+def login_command(target: SshTarget, remote: str, ssh_options: Sequence[str] = (), *, is_quiet: bool) -> list[str]:
     """The ssh command that runs `remote` on the target.
 
     The user's configuration decides, except where it is meant for a shell, or leaves a wait without a limit.
@@ -259,7 +262,7 @@ def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str
         options.append(f"ServerAliveInterval={ALIVE_S}")
     if configured.get("controlpersist") == "no":
         options.append("ControlMaster=no")  # other sessions would join this one, and end with the command
-    return ["ssh", "-T", *(f"-o{option}" for option in options), *_destination(target), remote]
+    return ["ssh", "-T", *ssh_options, *(f"-o{option}" for option in options), *_destination(target), remote]
 
 
 def _program(path: str, as_root: bool) -> bytes:
@@ -278,7 +281,7 @@ class _Session:
     `end_reason` is empty while ssh runs.
     """
 
-    def __init__(self, target: SshTarget, *, is_quiet: bool, as_root: bool) -> None:
+    def __init__(self, target: SshTarget, ssh_options: Sequence[str], *, is_quiet: bool, as_root: bool) -> None:
         self.settled = threading.Event()
         self.uid = -1
         self.end_reason = ""
@@ -288,7 +291,7 @@ class _Session:
         self._numbers = itertools.count()
         self._refusal: OSError | None = None
         self._has_called_sudo = False
-        command = login_command(target, REMOTE_COMMAND, is_quiet=is_quiet)
+        command = login_command(target, REMOTE_COMMAND, ssh_options, is_quiet=is_quiet)
         # A file, because a proxy command or a master that outlives ssh would keep a pipe open.
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - `_run` closes it
         # BatchMode does not reach jump hosts. Without a terminal they cannot prompt either.

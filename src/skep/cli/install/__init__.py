@@ -8,7 +8,7 @@ module for each part: `machines.py` for the groups, `servers.py` for the expecte
 backup repositories' secrets, and `stacks/` for the stacks. `source.py` hands the stacks over to a git branch, and
 `rebuild.py` restores their data on a new Swarm. `builds.py` tells the leader of the folder's builds.
 `defaults.py` plans the switch to new defaults, and `older_servers.py` rewrites stacks for the plan of an upgrade.
-`release.py` takes the place of `leader.py` in `skep deploy`. Both use `report.py`, and the logins of `servers.py`.
+`deploy.py` runs `skep deploy`, with `release.py` in the place of `leader.py`. Both use `report.py` and `logins.py`.
 `recovery.py` is the front end of `skep recover`.
 
 The API has no lock of its own, so an install checks that it still has its lock on the hosts before each deploy.

@@ -1,6 +1,6 @@
 """The SSH logins through which an install or a deploy calls the servers' API."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from skep.cli.client import Client
 from skep.cli.find_server import installed_server
@@ -11,9 +11,13 @@ from skep.specs.endpoints import SshTarget
 
 
 class ServerLogins:
-    """One SSH login for each server, which all clients share until `close`."""
+    """One SSH login for each server, which all clients share until `close`.
 
-    def __init__(self) -> None:
+    `sharing_options` is as in `Ssh`. With it, `begin` uses a connection that the command has already.
+    """
+
+    def __init__(self, sharing_options: Callable[[SshTarget], Sequence[str]] = lambda _: ()) -> None:
+        self._sharing_options = sharing_options
         self._clients: dict[frozenset[SshTarget], Client] = {}
         self._logins: dict[SshTarget, SshClient] = {}
         self._preferred: SshTarget | None = None
@@ -25,7 +29,7 @@ class ServerLogins:
     def begin(self, server: SshTarget) -> None:
         """Start the login to a server, which later clients prefer. Neither waits nor raises."""
         self._preferred = server
-        self._login(server).begin_login()
+        self._login(server).begin_login(self._sharing_options(server))
 
     def client(self, servers: Sequence[SshTarget]) -> Client:
         """The client for any of these servers. It accepts no stale response."""

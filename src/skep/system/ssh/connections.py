@@ -18,13 +18,15 @@ from asyncio.subprocess import DEVNULL, Process
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from skep.model.errors import SkepError
-from skep.ports import Fence, no_fence
 from skep.specs.endpoints import SshTarget, ssh_target
-from skep.system.ssh.keys import MachineKeys
 from skep.system.ssh.login_errors import SshCause, SshError, installed_login_error, login_error, one_line, was_dropped
+
+if TYPE_CHECKING:  # `skep deploy` logs in before it loads the models
+    from skep.ports import Fence
+    from skep.system.ssh.keys import MachineKeys
 
 __all__ = [
     "ALIVE_INTERVAL_S",
@@ -234,9 +236,10 @@ class Session:
 
 
 class _Master:
-    """One connection, and the count of its sessions."""
+    """One connection, and the count of its sessions. `on_started` is called once its ssh runs."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_started: Callable[[], None] = lambda: None) -> None:
+        self._on_started = on_started
         self.control = private_folder() / "s"
         self.arguments = ["-S", str(self.control)]
         """Selects the master. Empty for a master of the user's, which ssh's config names."""
@@ -284,6 +287,7 @@ class _Master:
             child = await _spawn(keeper, self._theirs.fileno(), DEVNULL)
             self.child = child
         child.ended.add_done_callback(lambda _: self.stop())
+        self._on_started()
         pause_s = 0.005
         while not self.control.exists():
             if child.ended.done():
@@ -328,12 +332,18 @@ class _Master:
 
 @dataclass(slots=True)
 class _Host:
-    """The connections of one login. `failure` is the result of the last attempt, which ended at `tried_s`."""
+    """The connections of one login. `failure` is the result of the last attempt, which ended at `tried_s`.
+
+    `started` is set once the first login needs no event loop to go on, or has ended.
+    `early_login` is that of `begin_logins`, until a caller takes its result.
+    """
 
     masters: list[_Master] = field(default_factory=list)
     login: asyncio.Task[None] | None = None
     failure: SshError | None = None
     tried_s: float = 0.0
+    started: asyncio.Event = field(default_factory=asyncio.Event)
+    early_login: asyncio.Task[None] | None = None
 
     @property
     def is_pausing(self) -> bool:
@@ -349,8 +359,8 @@ class Ssh:
         self,
         command: Sequence[str] = ("ssh",),
         *,
-        fence: Fence = no_fence,
-        keys: MachineKeys | None = None,
+        fence: "Fence" = lambda: None,
+        keys: "MachineKeys | None" = None,
         is_installed: bool = False,
     ) -> None:
         """Set up the pool, without connecting.
@@ -379,6 +389,23 @@ class Ssh:
             async with asyncio.timeout(STOP_TIMEOUT_S):
                 while self._running:
                     await asyncio.wait(self._running)
+
+    async def begin_logins(self, targets: Collection[SshTarget]) -> None:
+        """Start the first logins to these targets. They go on while the event loop is blocked.
+
+        A host's first command reports a failure, and does not try again.
+        """
+        hosts = {replace(target, path=""): _Host() for target in targets}
+        self._hosts |= hosts
+        for target, host in hosts.items():
+            host.early_login = self._ensure_login(target, host)
+        for host in hosts.values():
+            await host.started.wait()
+
+    def sharing_options(self, target: SshTarget) -> list[str]:
+        """The options with which another ssh uses an open connection to the target. Without one, it logs in itself."""
+        masters = self._hosts.get(replace(target, path=""), _Host()).masters
+        return next(([*master.arguments, *_options(ControlMaster="no")] for master in masters if master.free), [])
 
     async def run(
         self, target: SshTarget, script: str, *, sudo: bool = False, timeout_s: float, retry_wait_s: float | None = None
@@ -448,6 +475,8 @@ class Ssh:
         """Reserves a session. A host has one login at a time, which goes on if its callers are cancelled."""
         host = self._hosts.setdefault(target, _Host())
         while not self._is_closed:
+            early_login = host.early_login
+            host.early_login = None
             host.masters = [master for master in host.masters if master.limit or master.used]
             if master := next((master for master in host.masters if master.free), None):
                 master.take()
@@ -455,7 +484,7 @@ class Ssh:
                     self._ensure_login(target, host)
                 return master
             if retry_wait_s is None or not host.is_pausing:
-                login = self._ensure_login(target, host)
+                login = early_login or self._ensure_login(target, host)
                 await asyncio.wait([login], timeout=retry_wait_s if host.failure else None)
             if host.failure is not None:
                 raise SshError(host.failure.cause, str(host.failure), host.failure.locked_key)
@@ -472,7 +501,7 @@ class Ssh:
         """Log in, and record the new master or the failure in `host`."""
         try:
             async with asyncio.timeout(LOGIN_TIMEOUT_S):
-                master = await self._log_in(target)
+                master = await self._log_in(target, host)
             host.masters.append(master)
             host.failure = None
         except TimeoutError:
@@ -483,20 +512,22 @@ class Ssh:
             host.failure = error
         except SkepError as error:
             host.failure = SshError(SshCause.UNREACHABLE, f"cannot keep the host key of {target.host}: {error}")
+        finally:
+            host.started.set()
         host.tried_s = time.monotonic()
 
     def fault(self) -> str:
         """Why no login can work, or an empty string."""
         return "" if shutil.which(self._command[0]) else str(self._cannot_run("not found: install the OpenSSH client"))
 
-    async def _log_in(self, target: SshTarget) -> _Master:
+    async def _log_in(self, target: SshTarget, host: _Host) -> _Master:
         """Log in, and retry if sshd drops the connection. After a denial, use a master that the user keeps open."""
         if fault := self.fault():
             raise SshError(SshCause.NO_CLIENT, fault)
         log: str | None = ""
         for attempt in range(LOGIN_ATTEMPTS):
             await asyncio.sleep(attempt * random.uniform(0.1, 0.5))
-            master = _Master()
+            master = _Master(host.started.set)
             try:
                 log = await self._try_login(master, target)
                 if log is None:
@@ -553,7 +584,7 @@ class Ssh:
 class SshLogins:
     """Logs in to the machines that skep creates. Implements `ports.MachineLogins`."""
 
-    def __init__(self, ssh: Ssh, keys: MachineKeys) -> None:
+    def __init__(self, ssh: Ssh, keys: "MachineKeys") -> None:
         self._ssh = ssh
         self._keys = keys
 

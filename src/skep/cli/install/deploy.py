@@ -1,0 +1,104 @@
+"""Reads the folder for `skep deploy`, connects the parts of a deploy, and prints its result."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
+from functools import partial
+
+from skep import __version__
+from skep.cli.errors import CommandError
+from skep.cli.install.builds import builds_of
+from skep.cli.install.logins import ServerLogins
+from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
+from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, reporting
+from skep.cli.install.source import converted_files
+from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.install.terminal import Terminal, lock_holder
+from skep.cli.output import say
+from skep.installation.builds.builder import FolderBuilder
+from skep.installation.deployer import Deployer
+from skep.installation.folder import Folder, display_path
+from skep.installation.hosts.host import Host
+from skep.installation.hosts.passphrases import Passphrases
+from skep.installation.hosts.ssh_host import SshHost
+from skep.installation.ignored import ignored_parts
+from skep.installation.program import build_id
+from skep.installation.secrets import Secrets
+from skep.installation.server_settings import FolderSettings, read_settings
+from skep.installation.stack_files import other_stacks, stack_reader
+from skep.installation.wanted import wanted_by
+from skep.planner.installation.survey import Consent
+from skep.specs.endpoints import SshTarget
+from skep.system.ssh.connections import Ssh
+
+
+async def deploy_folder(
+    ssh: Ssh, names: Sequence[str], *, dry_run: bool, confirmed: bool, overwrite: bool, verbose: bool, **flags: bool
+) -> None:
+    """Deploy these stacks of the selected folder, or all. Scripts, builds and the API share the logins of `ssh`."""
+    folder = Folder.open()
+    secrets = Secrets.unlock(folder)
+    settings = _deployable_settings(secrets)
+    read = stack_reader(folder, secrets, settings.repositories, names)
+    stacks = read()
+    if not stacks:
+        raise CommandError(f"the folder has no stack: create {display_path(folder.stacks_path)}/NAME/compose.yaml")
+    skipped = other_stacks(folder, names)
+    options = replace(_options(**flags), named=names, skipped=skipped)
+    release = ApiRelease(folder, settings, stacks, options, ServerLogins(ssh.sharing_options))
+    terminal = Terminal(is_confirmed=confirmed)
+    builder = FolderBuilder(
+        folder,
+        builds_of(release.chosen),
+        terminal,
+        secrets.key.digest,
+        builder=settings.builder,
+        again=True,
+        on_recorded=lambda: release.take_stacks(read()),
+    )
+    builder.begin_checks()
+    wanted = wanted_by(folder, settings, __version__, build_id())
+    deployer = Deployer(folder, wanted, partial(_connected, ssh), release, builder, terminal, lock_holder("deploy"))
+    begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
+    with (
+        closing(release.logins),
+        reporting(release.domain_lines, verbose=verbose),
+        asking_to_commit(folder, builder, "deploy"),
+    ):
+        has_changes = await deployer.run(Consent(overwrite=overwrite), is_dry=dry_run)
+    say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
+
+
+@asynccontextmanager
+async def _connected(ssh: Ssh, targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
+    """The hosts, on connections that outlast the visit: the command's last lines still need the API."""
+    passphrases = Passphrases()
+    yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
+
+
+def _deployable_settings(secrets: Secrets) -> FolderSettings:
+    """Read the settings. Raises CommandError if only a push or an install can deploy this folder."""
+    marker = secrets.folder.marker
+    if not marker.swarm_id:
+        raise CommandError(f"{marker.name} has not been installed yet: run `skep install`")
+    settings = read_settings(secrets.folder, secrets)
+    if settings.source:
+        raise CommandError(SOURCE_DEPLOYS)
+    return settings
+
+
+def _options(*, pull: bool, adopt: bool, no_backup: bool, rollback_on_failure: bool) -> StackOptions:
+    return StackOptions(
+        why="skep deploy",
+        adopt=adopt,
+        no_backup=no_backup,
+        rollback_on_failure=rollback_on_failure,
+        pull=Pull.TOO if pull else Pull.NO,
+        builds_again=True,
+    )
+
+
+def _result(release: ApiRelease, *, has_changes: bool) -> str:
+    names = ", ".join(stack.spec.name for stack in release.chosen)
+    result = f"{release.folder.marker.name} runs this folder's version of {names}."
+    return result if has_changes else f"No changes: {result}"
