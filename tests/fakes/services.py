@@ -39,6 +39,9 @@ BUSY_SECRETS = (
     "/secrets, flags: 0x21, data: uid=0,gid=0: device or resource busy"
 )
 
+OLD_TASK_S = 60.0
+"""How long SwarmKit waits for a task's end before it starts the successor."""
+
 _EXIT = re.compile(r"\bexit (\d+)")
 """A command that ends with this is taken at its word."""
 
@@ -51,6 +54,10 @@ class Orchestrator:
         self._kernel = swarm.kernel
         self._services: dict[str, SimService] = {}
         self.ignoring_sigterm: set[str] = set()
+        self.stop_times_s: dict[str, float] = {}
+        """How long the containers of these services take to stop."""
+        self._awaited_s: dict[str, float] = {}
+        """The time until which each of their stopping tasks holds up its successor."""
         self.stopping: dict[str, SimService] = {}
         """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
@@ -134,6 +141,8 @@ class Orchestrator:
         service.update_state, service.update_message, service.update_began_s = "", "", 0.0
         service.stale_replicas = None
         service.not_before.clear()
+        # An update waits only for the tasks that it stops itself.
+        self._awaited_s |= {task.id: 0.0 for task in service.tasks if task.id in self._awaited_s}
         self._turn_to(service, self._kernel.spread(self._kernel.timings.update_begin_s))
         self._kernel.changed(f"service {service.name} updated", by_us=True)
 
@@ -252,6 +261,10 @@ class Orchestrator:
         node = self._swarm.nodes.get(task.node_id)
         if not task.node_id or node is None:
             task.state = "shutdown"
+        elif node.host.alive and task.state == "running" and service.name in self.stop_times_s:
+            self._awaited_s[task.id] = self._kernel.now_s() + OLD_TASK_S
+            self._kernel.later(OLD_TASK_S + 1e-6, self.reconcile)
+            self._kernel.later(self.stop_times_s[service.name], self._stopped, service, task)
         elif node.host.alive:
             self._kernel.later(self._kernel.spread(self._kernel.timings.task_stop_s), self._stopped, service, task)
 
@@ -367,6 +380,8 @@ class Orchestrator:
 
     def _is_leaving(self, task: SimTask) -> bool:
         """It was told to stop and its node will say when it has."""
+        if task.id in self._awaited_s and self._kernel.now_s() >= self._awaited_s[task.id]:
+            return False
         node = self._swarm.nodes.get(task.node_id)
         return task.desired != "running" and not task.over and node is not None and node.host.alive
 

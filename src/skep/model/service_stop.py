@@ -9,6 +9,9 @@ from skep.model.json import JsonObject, value_at
 
 NO_NODE = "node.id==skep.stopped"
 
+SAFE_GRACE_S = 50.0
+"""The longest grace period that Swarm waits out. It starts a successor after 60 s, and a stop needs time to arrive."""
+
 
 def is_stopped(service: JsonObject) -> bool:
     """Whether skep has stopped the service with this spec."""
@@ -25,21 +28,28 @@ def wants_tasks(service: JsonObject) -> bool:
     return not is_stopped(service) or bool(value_at(service, "Mode", "Replicated", "Replicas"))
 
 
+def with_bar(service: JsonObject) -> JsonObject:
+    """The spec whose tasks fit no node. It keeps its count."""
+    return with_constraints(service, [*constraints_of(without_bar(service)), NO_NODE])
+
+
+def without_bar(service: JsonObject) -> JsonObject:
+    """Undo `with_bar`."""
+    if not is_stopped(service):
+        return service
+    return with_constraints(service, [constraint for constraint in constraints_of(service) if constraint != NO_NODE])
+
+
 def with_stop(service: JsonObject) -> JsonObject:
     """The spec that runs no task."""
-    return _with_constraints_and_count(service, [*constraints_of(without_stop(service, 0)), NO_NODE], 0)
+    return _with_count(with_bar(service), 0)
 
 
 def without_stop(service: JsonObject, count: int) -> JsonObject:
     """The spec as it would be if it were not stopped. A replicated service gets `count` replicas."""
-    if not is_stopped(service):
-        return service
-    return _with_constraints_and_count(
-        service, [constraint for constraint in constraints_of(service) if constraint != NO_NODE], count
-    )
+    return _with_count(without_bar(service), count) if is_stopped(service) else service
 
 
-def _with_constraints_and_count(service: JsonObject, constraints: list[str], count: int) -> JsonObject:
+def _with_count(service: JsonObject, count: int) -> JsonObject:
     is_replicated = value_at(service, "Mode", "Replicated") is not None
-    mode: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}} if is_replicated else {}
-    return {**with_constraints(service, constraints), **mode}
+    return {**service, "Mode": {"Replicated": {"Replicas": count}}} if is_replicated else service

@@ -17,6 +17,7 @@ from skep.model import placeholders
 from skep.model.addresses import normal_address
 from skep.model.engine import ARCHITECTURES, architecture
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.service_stop import SAFE_GRACE_S
 from skep.model.spec import (
     Dns,
     FileRef,
@@ -106,9 +107,10 @@ MISCOUNTED = "Swarm has missed a change of the replica count"
 FAILED = "the release failed; restoring the previous version"
 RENEWED = "a newer login for the image's registry"
 STALE_CANARY = "the canary of an earlier release is no longer needed"
+HANDOVER = "its next container must wait for the old one to end"
 STARTED = "started after a stop"
 RESTARTED = "restarted by a user"
-LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY})
+LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY, HANDOVER})
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 
 
@@ -383,6 +385,12 @@ def clash_of(spec: WorkloadSpec) -> str:
 def writes_to_data(spec: WorkloadSpec) -> bool:
     """Whether replicas have a writable named volume or bind mount."""
     return any(m.source and m.type in ("volume", "bind") and not m.read_only for m in spec.mounts)
+
+
+def handover_s(spec: WorkloadSpec) -> float:
+    """How long a writer's stop may take, if that is longer than Swarm waits for it. Otherwise 0."""
+    grace_s = spec.stop_grace_s or 0.0
+    return grace_s if grace_s > SAFE_GRACE_S and writes_to_data(spec) else 0.0
 
 
 def updating_of(spec: WorkloadSpec) -> Rolling:

@@ -14,7 +14,7 @@ from skep.model.engine import Node, PinnedImage, Service, is_global, is_job
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
-from skep.model.service_drain import excluded_nodes, with_nodes_allowed
+from skep.model.service_drain import UNDONE_LABEL, excluded_nodes, with_nodes_allowed
 from skep.model.service_stop import without_stop
 from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
@@ -23,7 +23,15 @@ from skep.model.views import FieldView
 from skep.model.volumes import without_pins
 from skep.planner.render.constraints import node_meets
 from skep.planner.render.left_fields import with_left
-from skep.planner.render.service_spec import NANOSECONDS, RATIO_DIGITS, RESTART_LABEL, Names, image_of, is_empty
+from skep.planner.render.service_spec import (
+    NANOSECONDS,
+    RATIO_DIGITS,
+    RESTART_LABEL,
+    Names,
+    handover_s,
+    image_of,
+    is_empty,
+)
 
 _CONTAINER = ("TaskTemplate", "ContainerSpec")
 _PLACEMENT = ("TaskTemplate", "Placement")
@@ -59,9 +67,8 @@ def with_mode_of(spec: WorkloadSpec, live: JsonObject) -> WorkloadSpec:
 def progress_deadline_s(spec: WorkloadSpec) -> float:
     """The workload's deadline, extended by the waits that the stack file asks for."""
     waits = (("UpdateConfig", "Delay"), ("UpdateConfig", "Monitor"), (*_CONTAINER, "Healthcheck", "StartPeriod"))
-    return (
-        spec.updating.progress_deadline_s + sum(number_at(origin_of(spec).body, *path) for path in waits) / NANOSECONDS
-    )
+    waits_s = sum(number_at(origin_of(spec).body, *path) for path in waits) / NANOSECONDS
+    return spec.updating.progress_deadline_s + waits_s + handover_s(spec)
 
 
 # --- The desired spec
@@ -188,7 +195,7 @@ _UNORDERED = frozenset(
 """Lists whose order depends on the Docker client that wrote them."""
 
 _OWN_LABELS = frozenset(
-    {*LOGIN_LABELS, RESTART_LABEL}
+    {*LOGIN_LABELS, RESTART_LABEL, UNDONE_LABEL}
     | {f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "spec_time")}
 )
 

@@ -12,7 +12,7 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.model.volumes import NO_DATA, VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.constraints import constraint_parts
-from skep.planner.render.service_spec import image_of
+from skep.planner.render.service_spec import handover_s, image_of
 from skep.planner.render.stack_service import replicas_of
 from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet_constraints
 
@@ -178,6 +178,8 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
         yield f"{name} has several replicas, so skep does not pin {_named(local)}: each node has its own copy"
     elif local and (spec.updating.order == "start-first" or (spec.updating.max_surge and not spec.stack)):
         yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
+    if is_several and local and handover_s(spec):
+        yield f"if a replica of {name} needs over a minute to stop, its successor also writes to {_named(local)}"
     if anonymous := [mount.target for mount in mounts if not mount.source]:
         yield f"{name} loses {listing(anonymous)} with each new container. To keep the data, name the volume"
     loose = [

@@ -17,6 +17,7 @@ from skep.controller.loop import rounds
 from skep.controller.workloads.ownership import taken_over
 from skep.controller.workloads.swarm import canary as service_canary
 from skep.controller.workloads.swarm import completions as service_completions
+from skep.controller.workloads.swarm import handover
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import stops as service_stops
 from skep.controller.workloads.swarm import undo as service_undo
@@ -46,7 +47,7 @@ from skep.model.service_drain import (
     with_nodes_allowed,
     with_nodes_excluded,
 )
-from skep.model.service_stop import is_stopped, with_stop, without_stop
+from skep.model.service_stop import is_stopped, with_stop, without_bar, without_stop
 from skep.model.service_update import LOGIN_LABEL, Login, has_completed, replaces_tasks, wants_renewal
 from skep.model.spec import Key
 from skep.model.spec_time import spec_ms_of
@@ -60,6 +61,7 @@ from skep.planner.render.service_spec import (
     FAILED,
     FINGERPRINT_LABEL,
     FORMAT,
+    HANDOVER,
     INTERRUPTED,
     MISCOUNTED,
     MOVED,
@@ -173,11 +175,27 @@ class ServiceActuator:
         observed = await self._observe_on_any_manager(desired)
         workload = self.workload
         if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
-            observed = self._with_request(observed)
+            observed = await self._for_handover(workload.engine, observed, desired) or self._with_request(observed)
             observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
             if desired.stopped:
                 return Observed(tuple([await self._as_stopped(workload.engine, one) for one in observed.members]))
         return replace(observed, members=tuple([await self._with_advice(one, desired) for one in observed.members]))
+
+    async def _for_handover(self, engine: Engine, observed: Observed, desired: Desired) -> Observed | None:
+        """The observation of a service that needs `handover.repair`, or else None."""
+        if not (observed.members and self._live and self.workload.has_sent(desired.fingerprint)):
+            return None
+        live, tasks = self._live
+        [member] = observed.members
+        may_restart = self.workload.spec.restart.policy not in ("none", "never") and not member.rolled_back
+        is_overtaken = may_restart and handover.is_overtaken(live, tasks)
+        if is_overtaken:
+            is_overtaken = bool(service_status.running_on(tasks, await service_pages.nodes_of(engine, live)))
+        if not (is_overtaken or handover.has_failed(live)):
+            return None
+        member = replace(member, fingerprint=desired.fingerprint, drift=(HANDOVER,), foreign=False)
+        member = replace(member, health=Health.UNHEALTHY, rolled_back=False, failed=0, server_exit="")
+        return replace(observed, members=(member,))
 
     def _with_request(self, observed: Observed) -> Observed:
         """Add a user's start or restart to the observation.
@@ -327,7 +345,9 @@ class ServiceActuator:
             member = _as_undone(member, found.labels[UNDONE_LABEL], desired.fingerprint)
         # Hide the errors of an earlier release, unless Swarm has just rolled back to it.
         is_earlier = desired.fingerprint not in ("", member.fingerprint)
-        if is_earlier and (workload.is_asked_anew or not found.update_state.startswith("rollback")):
+        is_lifted = UNDONE_LABEL in found.labels and workload.has_sent(desired.fingerprint)  # see `handover.py`
+        is_rolled_back = is_lifted or found.update_state.startswith("rollback")
+        if is_earlier and (workload.is_asked_anew or not is_rolled_back):
             member = replace(member, detail="", trouble=None)
         self._expects_canary = (is_earlier or member.rolled_back) and self._needs_canary(desired, found, tasks)
         if self._expects_canary:
@@ -424,7 +444,7 @@ class ServiceActuator:
 
     async def _undo_target(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> JsonObject | None:
         """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
-        known = await engine.earlier_specs(found.id)
+        known = {template: without_bar(spec) for template, spec in (await engine.earlier_specs(found.id)).items()}
         last = self.workload.last_complete
         if last is not None and self._is_incomplete(found):
             own = self._own(found)
@@ -556,6 +576,14 @@ class ServiceActuator:
         await self._on_newest(engine, send)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        if HANDOVER in member.drift:
+            _, engine = self._ready()
+            await advance(Phase.BEGUN)
+            await self._on_newest(engine, lambda found: handover.repair(engine, found, member.detail))
+        else:
+            await self._update(desired, member, entry, advance)
+
+    async def _update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """Release a new template or repair drift. A failed release is undone first, and a canary may come next."""
         if FAILED in member.drift and entry.reason is Reason.DRIFTED:
             await self._undo(advance)
@@ -659,7 +687,7 @@ class ServiceActuator:
         _, engine = self._ready()
         found = await self._find(engine, self.workload)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
-        if found is None or left_fields.is_scheduled(found.spec):
+        if found is None or left_fields.is_scheduled(found.spec) or is_stopped(found.spec):
             return
         await advance(Phase.BEGUN)
         is_stalled = service_undo.is_stalled(found, tasks)
@@ -755,10 +783,10 @@ class ServiceActuator:
         login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)
         spec = left_fields.unscheduled(spec, found.spec, workload.rendered[FORMAT])
         is_unfinished = workload.spec.restart.policy != "none" and any(task.interrupted for task in self.tasks)
+        may_rerun = is_unfinished or not is_repair
+        await handover.make_way(engine, found, tasks, spec, may_rerun=may_rerun)
         try:
-            is_sent = await send_update(
-                engine, found, spec, login, may_rerun=is_unfinished or not is_repair, tasks=tasks
-            )
+            is_sent = await send_update(engine, found, spec, login, may_rerun=may_rerun, tasks=tasks)
         except RecreateRequiredError:
             if not self._may_remove(found):
                 raise

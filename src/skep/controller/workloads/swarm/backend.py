@@ -189,6 +189,7 @@ class ServiceBackend:
             returning_drift=self._returning_drift,
             restarted=asked.restarted,
             settled=record.settled,
+            applied=record.ledger.applied,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
@@ -353,10 +354,10 @@ class ServiceBackend:
         )
 
     def _limits_of(self, document: SpecDocument, spec: WorkloadSpec) -> Limits:
+        deadline_s = 0.0 if spec.restart.once else spec.updating.progress_deadline_s  # jobs have none
         return replace(
             self._limits,
-            # Jobs have no progress deadline.
-            progress_s=0.0 if spec.restart.once else spec.updating.progress_deadline_s,
+            progress_s=deadline_s + service_spec.handover_s(spec) if deadline_s else 0.0,
             failure_action=failure_action(document, spec),
             failure_ratio_max=spec.updating.failure_ratio_max,
         )

@@ -40,7 +40,7 @@ from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.service_drain import halts_on_failure, is_updating, with_nodes_excluded
+from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_updating, with_nodes_excluded
 from skep.model.service_stop import is_stopped
 from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -238,7 +238,7 @@ class StackServices:
             networks=names.networks,
             api_version=api_version,
             claimed=record.claimed,
-            delivered=not workload.is_asked_anew and record.ledger.applied == fingerprint,
+            delivered=workload.has_sent(fingerprint),
             settled=record.settled == document.generation,
             yielded=record.yielded == document.generation,
             orphaned=record.claimed and stack is not None and not _declares(stack, spec),
@@ -411,6 +411,8 @@ class StackServiceActuator(ServiceActuator):
         if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
             detail = member.detail or found.update_message
             member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
+        if UNDONE_LABEL in found.labels:
+            member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=found.labels[UNDONE_LABEL])
         repairs = {
             INTERRUPTED: interrupted,
             MOVED: counts.stranded,
@@ -475,7 +477,8 @@ class StackServiceActuator(ServiceActuator):
             return False
         if is_job(found.spec):
             return bool(changed)
-        is_own_failure = found.update_state.startswith("rollback") and not (deploy.settled or deploy.yielded)
+        is_undone = found.update_state.startswith("rollback") or UNDONE_LABEL in found.labels
+        is_own_failure = is_undone and not (deploy.settled or deploy.yielded)
         return not self.workload.owner.owns(found) and not is_own_failure
 
     def _notice(self, verb: str, changed: Sequence[Difference]) -> str:
@@ -514,7 +517,7 @@ class StackServiceActuator(ServiceActuator):
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await self._apply(desired.fingerprint, advance)
 
-    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+    async def _update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
         await self._apply(desired.fingerprint, advance, is_retry or revives(desired, member), entry.reason)
 

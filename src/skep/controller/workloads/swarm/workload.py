@@ -42,6 +42,7 @@ class ServiceWorkload:
     released: the fields that this release sets even if they are left to another tool.
     restarted: its newest restart. It is over once `settled`, the newest rolled-out generation, has reached it.
     is_server: a replica that exits with code 0 has failed, although Swarm leaves it down.
+    applied: the fingerprint that was last sent to the service.
     """
 
     spec: WorkloadSpec
@@ -70,6 +71,11 @@ class ServiceWorkload:
     settled: int = 0
     is_server: bool = False
     engine_restarts: EngineRestarts | None = None
+    applied: str = ""
+
+    def has_sent(self, fingerprint: str) -> bool:
+        """Whether the newest generation has reached the service, with this fingerprint."""
+        return bool(fingerprint) and not self.is_asked_anew and self.applied == fingerprint
 
     def as_server(self) -> "ServiceWorkload":
         """Mark the workload as a server.
