@@ -9,14 +9,12 @@ from skep.cli.errors import CommandError
 from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
 from skep.cli.tls_client import TlsClient
-from skep.installation.selection import FOLDER_FLAG, selected_marker
+from skep.installation.selection import FOLDER_FLAG, LOCAL_VARIABLES, selected_marker
 from skep.model.errors import NotFoundError, SkepError
 from skep.specs.endpoints import SshTarget, ssh_endpoint
 from skep.system import server_socket
 
 FORMS = "ssh://USER@HOST, https://HOST:PORT or unix://PATH"
-
-LOCAL_VARIABLES = ("SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG")
 
 
 def named_servers(text: str, cert_path: str) -> Client:

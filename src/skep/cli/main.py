@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from skep.cli import parser
-from skep.cli.command_table import CONNECTION, STARTS_A_SERVER
+from skep.cli.command_table import COMMANDS, CONNECTION, SERVERS, STARTS_A_SERVER
 from skep.cli.completion import COMPLETION_VARIABLE
 from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
@@ -18,7 +18,13 @@ from skep.cli.hints import file_hint
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
 from skep.cli.service_names import resolve_service
-from skep.installation.selection import FOLDER_FLAG, selected_marker
+from skep.installation.selection import (
+    FOLDER_FLAG,
+    forget_selection,
+    repeat_server,
+    selected_marker,
+    with_site_commands,
+)
 from skep.model.errors import SkepError, leaf_errors
 
 INTERRUPTED = 130
@@ -60,7 +66,7 @@ def _run(arguments: list[str]) -> int:
         sys.stderr.write(f"skep: internal error: {causes}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
     finally:
-        FOLDER_FLAG.path = None
+        forget_selection()
 
 
 def _misplaced_server(context: click.Context) -> click.UsageError:
@@ -81,6 +87,7 @@ def _parse_and_run(arguments: list[str]) -> int:
     except click.ClickException as error:
         if isinstance(error, click.NoSuchOption) and error.ctx and error.option_name == "--server":
             error = _misplaced_server(error.ctx)
+        error.message = with_site_commands(error.message)
         error.show()
         return error.exit_code
     except click.Abort:
@@ -119,11 +126,18 @@ def _call(command: Command, values: dict[str, Any], arguments: list[str]) -> int
     options = {option.name: values[option.name] for option in CONNECTION}
     if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
+    repeat_server(_server_flags(options), (row.name for row in COMMANDS if row.client))
     with closing(find_client(options)) as client:
         if command.runs_command:
             values = resolve_service(client, command, values, arguments)
         own = {name: value for name, value in values.items() if name not in options}
         return command.load()(client, **command.fixed, **own)
+
+
+def _server_flags(options: dict[str, Any]) -> list[str]:
+    """The options that name a server, as they were given. A certificate alone names none."""
+    given = {option.opts[0]: options[option.name] for option in SERVERS if options[option.name]}
+    return [word for pair in given.items() for word in pair] if given.keys() - {"--cert-path"} else []
 
 
 def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
 from skep.installation.marker import Marker, damaged, find_marker, read_marker
-from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder, select_argument, selected_marker
+from skep.installation.selection import FOLDER_FLAG, FOLDER_VARIABLE, real_folder, repeat_folder, selected_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, RejectedError
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
@@ -58,12 +58,13 @@ class Folder:
         """The installation that a command's argument names, or else the selected one. Raises a SkepError."""
         if path is None:
             if folder := cls.selected():
+                repeat_folder(str(folder.path))
                 return folder
             raise _not_found("this folder or above it", f" with -C or {FOLDER_VARIABLE}")
         if FOLDER_FLAG.path is not None and real_folder(FOLDER_FLAG.path) != real_folder(str(path)):
             raise RefusedError(f"name one installation, not both {FOLDER_FLAG.path} and {path}")
         folder = cls.at(path)
-        select_argument(str(path))
+        repeat_folder(str(path))
         return folder
 
     def require_same_key(self) -> None:

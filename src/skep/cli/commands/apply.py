@@ -204,7 +204,7 @@ def _files(source: str) -> list[dict[str, str]]:
     try:
         return read_files([source])
     except CommandError as error:
-        raise CommandError(f"{error}; without a file: skep workload submit NAME --image IMAGE") from error
+        raise CommandError(f"{error}; without a file, run: skep workload submit NAME --image IMAGE") from error
 
 
 def _spec(

@@ -79,7 +79,7 @@ def _managed(client: Client, plugins: list[Plugin], *, needs_server: bool) -> se
         groups = {view["name"] for view in client.get("/v1/groups")}
     except NoServerError as error:
         if needs_server:
-            raise NoServerError(f"{error}. Without a server, name the group: skep plugin leftovers GROUP") from error
+            raise NoServerError(f"{error}. Without a server, name the group: `skep plugin leftovers GROUP`") from error
         groups = set()
     for plugin in plugins:
         if _implements(plugin, "Group"):

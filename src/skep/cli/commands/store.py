@@ -1,9 +1,8 @@
 """The command `store copy`."""
 
-import sys
 from typing import TYPE_CHECKING
 
-from skep.cli.output import emit, flush, plain
+from skep.cli.output import emit, flush, plain, tell
 from skep.cli.settings_flags import Flag, settings_of
 
 if TYPE_CHECKING:
@@ -33,7 +32,7 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
     ]
     emit(view, form, lambda: lines)
     flush()
-    sys.stderr.writelines(f"{plain(note)}\n" for note in _notes(done))
+    tell(*map(plain, _notes(done)))
 
 
 def _notes(done: "MoveResult") -> list[str]:

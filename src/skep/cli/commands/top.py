@@ -6,7 +6,7 @@ from shutil import get_terminal_size
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import emit, say
+from skep.cli.output import emit, print_data
 from skep.cli.top.screen import complete_frame
 from skep.cli.top.session import Session
 from skep.cli.top.state import Overview, State
@@ -59,4 +59,4 @@ def _print_once(client: Client, styled: bool) -> None:
         Printer().print(*lines)
     else:
         texts = (text_of(line).rstrip() for line in lines)
-        say(*(texts if supports_unicode() else map(to_ascii, texts)))
+        print_data(*(texts if supports_unicode() else map(to_ascii, texts)))

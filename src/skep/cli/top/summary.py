@@ -56,7 +56,7 @@ def domain_list(overview: Overview, width: int, height: int) -> list[Line]:
     notes: list[Line] = []
     for note in domain_lines.notes(overview.domains):
         indent = " " * (2 + len(note) - len(note.lstrip()))
-        notes += hang([("", indent)], [("", with_site_commands(note.lstrip()))], width)
+        notes += hang([("", indent)], [("", note.lstrip())], width)
     well = flow(([(GREEN, "✓ "), ("", plain(domain.name))] for domain in overview.domains if domain.is_well), width)
     lines = _first(lines, max(2, height - len(notes) - bool(well))) + notes
     return _first(lines + well, height)
@@ -66,7 +66,10 @@ def _first(lines: list[Line], height: int) -> list[Line]:
     """The lines that fit. If some do not, the last line counts them."""
     if len(lines) <= height:
         return lines
-    return [*lines[: height - 1], [(GREY, f"  and {len(lines) - height + 1} more lines: skep status")]]
+    return [
+        *lines[: height - 1],
+        [(GREY, f"  and {len(lines) - height + 1} more lines: {site_command('skep status')}")],
+    ]
 
 
 @lru_cache(maxsize=1)
@@ -181,7 +184,7 @@ class ProblemList:
         name = [(SELECTED if selected else BOLD, problem["name"]), *([("", " "), count] if count[1] else [])]
         if "resolvedSeconds" in problem:
             name = fit(name, self._name_width) if self._width >= WIDE else name
-            return [[*name, (GREEN, "  resolved: "), (GREY, problem["cause"])]]
+            return [[*name, (GREEN, "  resolved: "), (GREY, with_site_commands(problem["cause"]))]]
         since = f"for {elapsed(self._state.now_s - problem['sinceSeconds'])}" if problem["sinceSeconds"] else ""
         cause = ("", localised(problem["cause"]))
         steps = self._steps(problem)
@@ -226,7 +229,7 @@ class ProblemList:
         if not problem["advice"] or problem["advice"] in self._given:
             return ""
         first = self._advised[problem["advice"]]
-        return with_site_commands(problem["advice"]) if first is problem else f"Same advice as for {first['name']}."
+        return problem["advice"] if first is problem else f"Same advice as for {first['name']}."
 
     def _notes(self, problem: Item, width: int) -> list[Line]:
         overview = self._state.overview
@@ -235,7 +238,7 @@ class ProblemList:
         label = f"affects {len(services)} services: " if len(services) > 3 else "affects "
         notes = [("", GREY, problem["error"]), (label, GREY, affected)]
         if not self._complete:
-            return [fit([(style, label + text)], width) for label, style, text in notes if text]
+            return [fit([(style, label + with_site_commands(text))], width) for label, style, text in notes if text]
         nodes = [overview.nodes[id]["name"] for id in problem["nodes"] if id in overview.nodes]
         notes += [
             ("on ", GREY, ", ".join(name for name in nodes if name != problem["name"])),

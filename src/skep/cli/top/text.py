@@ -9,6 +9,7 @@ from itertools import zip_longest
 from operator import itemgetter
 
 from skep.cli.output import cut, display_width
+from skep.installation.selection import with_site_commands
 
 Span = tuple[str, str]
 """A style in prompt_toolkit's notation, and a text."""
@@ -82,7 +83,8 @@ def flow(parts: Iterable[Line], width: int, separator: str = "   ") -> list[Line
 
 
 def wrap(line: Line, width: int) -> list[Line]:
-    """Break the line between words, and inside words that are longer than a line."""
+    """Break the line between words, and inside words that are longer than a line. Suggested commands get -C."""
+    line = [(style, with_site_commands(text)) for style, text in line]
     if width_of(line) <= width:
         return [line] if line else []
     lines: list[Line] = [[]]

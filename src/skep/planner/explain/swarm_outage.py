@@ -125,6 +125,6 @@ class SwarmOutage:
         if self.fault is ManagerFault.NO_LEADER:
             return (
                 f"no manager of cluster {self.cluster} responds with a quorum: {self.details}. "
-                f"If most of them are gone for good: skep recover {self.cluster}"
+                f"If most of them are gone for good, run: skep recover {self.cluster}"
             )
         return f"waiting for a manager of cluster {self.cluster}: {self.details}"
