@@ -299,6 +299,19 @@ async def test_a_run_opens_a_pinned_volume_beside_its_service_only_on_request(sh
 
 
 @with_database
+async def test_a_command_shares_only_the_volumes_that_have_two_writers(shop):
+    shop.file["volumes"]["uploads"] = {}
+    shop.file["services"]["db"]["volumes"].append("uploads:/uploads")
+    shop.file["services"]["web"] = {"image": "web:1", "volumes": ["uploads:/uploads"]}
+    await shop.deploy()
+    assert not (await shop.core.runs.plan(RunRequest("shop_web", "ann", command=FOREVER))).refusal
+    run = await running(shop, "shop_web", *FOREVER)
+    assert [run.node] == shop.runs_on()
+    with pytest.raises(RefusedError, match=f"volume {VOLUME} while shop_db still does.*`skep exec shop_db"):
+        await start(shop.core, "shop_db", *FOREVER)
+
+
+@with_database
 async def test_neither_a_service_nor_another_run_starts_on_the_volume_of_a_run(shop):
     await shop.deploy()
     db = Key(Kind.WORKLOAD, "shop_db")

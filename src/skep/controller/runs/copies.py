@@ -22,6 +22,7 @@ from skep.model.volumes import kept_volumes, local_volumes, pins_of, volumes_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL, image_of
 from skep.planner.runs.copies import container_job, kept_entrypoint, service_job
 from skep.planner.runs.history import sharing_refusal
+from skep.planner.volumes.sharing import shared_volumes
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of
 
@@ -88,6 +89,10 @@ class JobBuilder:
         body = service_job(await self._service(original), spec, stored, self.controller)
         body = await self._pinned(original, body)
         return Job(cluster, body, login=self.client_logins.of(spec) if spec.stack else None)
+
+    async def shared_volumes(self, spec: WorkloadSpec) -> Collection[str]:
+        """The volumes in the workload's cluster that two running containers may write already."""
+        return shared_volumes(await self.pins.declared(self.cluster_of(spec.name))) if spec.mounts else ()
 
     async def writers(self, stored: StoredRun) -> Collection[str]:
         """The running services that keep the run from its volumes."""

@@ -59,14 +59,15 @@ class Runs:
         _, spec = await self._copies.workload(request.workload)
         now_s = self._clock.wall_s()
         cluster = self._copies.cluster_of(spec.name)
+        shared = await self._copies.shared_volumes(spec) if request.command else ()
         if not request.due_s:
             runs = await self._records.get(spec.name)
-            new = history.new_run(request, spec, runs, now_s)
+            new = history.new_run(request, spec, runs, now_s, shared)
             if refusal := history.overlap_refusal(new, spec, runs) or await self._sharing_refusal(new):
                 raise RefusedError(refusal)
 
         def make(runs: StoredRuns) -> StoredRun:
-            new = history.new_run(request, spec, runs, now_s)
+            new = history.new_run(request, spec, runs, now_s, shared)
             crowding = history.limit_refusal(runs)
             if not request.due_s and (refusal := crowding or history.overlap_refusal(new, spec, runs)):
                 raise RefusedError(refusal)
@@ -121,7 +122,7 @@ class Runs:
         """Describe what `start` would do for a user."""
         _, spec = await self._copies.workload(request.workload)
         runs = await self._records.get(spec.name)
-        new = history.new_run(request, spec, runs, self._clock.wall_s())
+        new = history.new_run(request, spec, runs, self._clock.wall_s(), await self._copies.shared_volumes(spec))
         refusal = history.limit_refusal(runs) or history.overlap_refusal(new, spec, runs)
         sharing = "" if refusal else await self._sharing_refusal(new)
         return replace(await self._copies.plan(new), refusal=refusal or sharing, needs_sharing=bool(sharing))

@@ -42,8 +42,14 @@ def name_of(workload: str, at_s: float, number: int = 0) -> str:
     return re.sub(r"[-_.]+$", "", workload[: NAME_MAX - len(suffix)]) + suffix
 
 
-def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: float) -> StoredRun:
-    """The run that a request asks for. A user's command gets one container, whatever the workload's mode."""
+def new_run(
+    request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: float, shared: Collection[str] = ()
+) -> StoredRun:
+    """The run that a request asks for.
+
+    A user's command gets one container, whatever the workload's mode, and may write the `shared` volumes beside others.
+    """
+    exclusive = tuple(volume for volume in pinned_by(spec) if not (request.command and volume in shared))
     numbered = (name_of(spec.name, now_s, number) for number in count(1))
     run = Run(
         name_of(spec.name, request.due_s) if request.due_s else next(n for n in numbered if not runs.named(n)),
@@ -61,7 +67,7 @@ def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: fl
         command=request.command,
         timeout_s=request.timeout_s or (TIMEOUT_S if request.command else spec.timeout_s),
         replicas=1 if request.command else replicas,
-        volumes=() if request.share_volumes else pinned_by(spec),
+        volumes=() if request.share_volumes else exclusive,
     )
 
 
@@ -164,10 +170,12 @@ def sharing_refusal(new: StoredRun, writers: Collection[str]) -> str:
     """Why the run must not start beside these writers of its volumes, or ""."""
     if not writers:
         return ""
+    can_exec = new.run.program and new.run.workload in writers
+    inside = f"To use the running container, run `skep exec {new.run.workload} -- COMMAND`. " if can_exec else ""
     return (
         f"the run would write to volume {listing(list(new.volumes))} while {listing(sorted(writers))} still does, "
-        "which can destroy the data. Stop that first, as with `skep workload stop`, or use --share-volumes if the "
-        "programs can share it"
+        f"which can destroy the data. {inside}If the programs can share the volume, use --share-volumes. If the run "
+        "needs it alone, stop the other writer first, as with `skep workload stop`"
     )
 
 

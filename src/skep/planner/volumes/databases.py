@@ -25,6 +25,12 @@ def database_volumes(spec: WorkloadSpec) -> set[str]:
     return volumes
 
 
+def possible_database_volumes(spec: WorkloadSpec) -> set[str]:
+    """The `database_volumes`, and one at MongoDB's folder under any image, since a build's name tells no server."""
+    written = (mount for mount in spec.mounts if mount.type == "volume" and mount.source and not mount.read_only)
+    return database_volumes(spec) | {mount.source for mount in written if is_within(mount.target, _MONGO_FOLDER)}
+
+
 def _overlap(target: str, folder: str) -> bool:
     """Whether either path lies in the other, or they are the same."""
     return is_within(target, folder) or is_within(folder, target)
