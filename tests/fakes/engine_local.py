@@ -292,15 +292,15 @@ class LocalCalls(Calls):
         await self._act("remove image", remove)
 
     async def image(self, image: str) -> Image | None:
-        """With the digest that a registry has for its name; a reference with another digest finds nothing."""
+        """With the digest that a registry has for its name. Another digest finds only an untagged image."""
         host = await self._reach()
         name, _, asked = image.partition("@")
-        digest = self._net.registry.get(name)
+        digest = asked if asked in host.images else self._net.registry.get(name)
         if not holds(host.images, image) or (asked and asked != digest):
             return None
-        id = _image_id(host, image)
+        id = host.images.get(asked) or _image_id(host, image)
         digests = (f"{name}@{digest}",) if digest else ()
-        variables = host.kernel.image_variables.get(id, {})
+        variables = host.kernel.image_variables.get(asked or id, {})
         return Image(id, digests, (), host.image_volumes.get(name, ()), layers_of(id), variables)
 
     async def platforms(self, image: str) -> Sequence[str]:

@@ -1,9 +1,10 @@
-"""What the name of an image tells about the database server in it."""
+"""What the name and the variables of an image tell about the database server in it."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Literal
 
+from skep.model.builds import is_build
 from skep.model.images import normal, repository
 
 Server = Literal["", "postgres", "mariadb", "mysql", "mongo"]
@@ -43,6 +44,17 @@ _MAJOR: dict[Server, re.Pattern[str]] = {
     "mongo": re.compile(r"([34]\.\d+|[5-9]|[1-9]\d)(?!\d)"),
 }
 
+_VERSION_VARIABLES: dict[Server, str] = {
+    "postgres": "PG_MAJOR",
+    "mariadb": "MARIADB_VERSION",
+    "mysql": "MYSQL_VERSION",
+    "mongo": "MONGO_VERSION",
+}
+"""The variables in which the official images, and all that are built on them, name their version."""
+
+_UPGRADES_ITSELF = "PGTARGET"
+"""A variable of pgautoupgrade's images, which convert the files of older versions."""
+
 
 def tag_of(image: str) -> str:
     """The tag of an image, which is `latest` if it names none."""
@@ -77,6 +89,22 @@ def major_of(image: str) -> str:
     pattern = _MAJOR.get(server_in(image))
     found = _PG_TAG.search(tag) or (pattern.match(tag) if pattern else None)
     return found[1] if found else ""
+
+
+def names_version(image: str) -> bool:
+    """Whether an image's name tells its server's major version. The tag of a build only looks as if it might."""
+    return bool(major_of(image)) and not is_build(image)
+
+
+def official_twin(variables: Mapping[str, str]) -> str:
+    """The official image that reads the same files as an image with these variables, such as `postgres:17`, or ""."""
+    if _UPGRADES_ITSELF in variables:
+        return ""
+    for server, name in _VERSION_VARIABLES.items():
+        version = variables.get(name, "").rpartition(":")[2]  # MariaDB's begins with Debian's epoch: `1:11.4.3+maria`
+        if found := _MAJOR[server].match(version):
+            return f"{server}:{found[1]}"
+    return ""
 
 
 def writer_of(image: str, postgres_majors: Collection[str]) -> str:

@@ -30,10 +30,14 @@ class RiskKind(Enum):
     """A volume starts empty while another is unused, and nothing shows that it takes that one's place."""
     PATH_CHANGED = auto()
     """A `./path` or a database loses its volume, or a path hides other content."""
+    MOUNT_LOST = auto()
+    """A service no longer has any other volume or host path where it had it."""
     DATABASE_VERSION = auto()
     """A database gets a major version that cannot read its files."""
     IDLE_DATABASE_VERSION = auto()
     """The same for a database that is stopped, has never come up, or is disposable."""
+    DATABASE_VERSION_UNKNOWN = auto()
+    """A database gets a tag without a version, or an image whose version cannot be compared."""
     ANONYMOUS_FILES_LOST = auto()
     """A service with a named volume loses the files in an anonymous one."""
     ANONYMOUS_FILES = auto()

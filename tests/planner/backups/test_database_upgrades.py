@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.model.database_images import official_twin
 from skep.planner.backups.database_upgrades import cannot_read
 
 
@@ -22,3 +23,18 @@ from skep.planner.backups.database_upgrades import cannot_read
 def test_only_the_tags_prove_that_files_are_unreadable(writer: str, unreadable_by: str, no_proof_against: str) -> None:
     readers = [*unreadable_by.split(), *no_proof_against.split()]
     assert [reader for reader in readers if cannot_read(reader, writer)] == unreadable_by.split()
+
+
+@pytest.mark.parametrize(
+    ("variables", "twin"),
+    [
+        ({"PG_MAJOR": "17"}, "postgres:17"),
+        ({"PG_MAJOR": "17", "PGTARGET": "17.5"}, ""),
+        ({"MARIADB_VERSION": "1:11.4.3+maria~ubu2404"}, "mariadb:11.4"),
+        ({"MYSQL_MAJOR": "innovation", "MYSQL_VERSION": "9.1.0-1.el9"}, "mysql:9.1"),
+        ({"MONGO_VERSION": "8.0.4"}, "mongo:8"),
+        ({"PG_MAJOR": "new"}, ""),
+    ],
+)
+def test_an_images_variables_name_its_version(variables: dict[str, str], twin: str) -> None:
+    assert official_twin(variables) == twin

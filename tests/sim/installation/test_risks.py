@@ -73,10 +73,14 @@ MATRIX = {
     "key": Edit(DATA, RENAMED),
     "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
     "path": Edit(stack("./a:/data", top=COMPOSE), stack("./b:/data", top=COMPOSE), risk="shop_path.a"),
+    "target": Edit(DATA, stack("data:/dta"), "warns warns warns", "shop_data at /data, but only at /dta"),
     "compose": Edit(stack(), stack(top=COMPOSE), "warns blocks warns", "adding x-skep.compose"),
 }
 VARIANTS = {
     "folder": Edit(DATA, stack("data:/data", name="store")),
+    "unmounted": Edit(DATA, stack(), "warns warns warns", "no longer have the files of volume shop_data"),
+    "unmounted, never used": Edit(stack("data:/data", deploy={"replicas": 0}), stack(), PASSES, "no longer have"),
+    "key, named once": Edit(DATA, RENAMED, risk="no longer"),
     "key and service": Edit(DATA, stack("files:/data", service="app")),
     "key and target": Edit(DATA, stack("files:/files")),
     "key beside a reader": Edit(with_reader(DATA), with_reader(RENAMED)),

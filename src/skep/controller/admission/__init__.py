@@ -6,8 +6,8 @@ A command calls the checks through `Checks` in `checks.py`, so read that file fi
   `volume_checks.py` finds harm to data, such as a second writer of a volume. All faults are reported together.
 - A *refusal* stops a valid spec that would harm something else. `conflicts.py` guards other objects' names, addresses
   and ports. `swarm_safety.py` guards a Swarm's managers, and has `orphans.py` find machines that would be left behind.
-- A *risk* is harm that the user may accept, such as a start on an empty volume. `data_risks.py` finds those to data.
-  The table in `planner/stacks/risks.py` says which of them block an install or a push.
+- A *risk* is harm that the user may accept, such as a start on an empty volume. `data_risks.py` finds those to data,
+  with `database_versions.py`. The table in `planner/stacks/risks.py` says which block an install or a push.
 - A *remark* is a note or warning in the plan, and stops nothing. `volume_checks.py` and `subnet_checks.py` write
   them about named volumes, and about overlay networks that are nearly full.
 

@@ -1,15 +1,15 @@
-"""Reads the facts about the three risks to data: empty volumes, database versions, and anonymous volumes."""
+"""Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and anonymous volumes."""
 
 import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.controller.admission.database_versions import DatabaseChange, DatabaseVersions
 from skep.controller.admission.volume_checks import READ_S, DataRequest
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.node_facts.mounts import RealMounts, may_have_data
-from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import wanted_workloads
@@ -19,13 +19,11 @@ from skep.model.errors import NotFoundError, NotReadyError, RefusedError, Reject
 from skep.model.remarks import Remark
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.volumes import Pin, VolumeSwap, VolumeUse
-from skep.planner.backups.database_files import database_of
-from skep.planner.backups.database_upgrades import DeployedDatabase, version_risks
+from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local
 from skep.planner.stacks.risks import Acceptance, judge_risks
-from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.real_mounts import file_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
+from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
 from skep.specs.canonical import to_json
 
 
@@ -38,6 +36,7 @@ class DataRisks:
     clusters: ClusterRegistry
     pins: Pins
     mounts: RealMounts
+    versions: DatabaseVersions
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """The risks of the requests that change a single workload, which is always done by hand."""
@@ -50,8 +49,12 @@ class DataRisks:
         notes = {}
         for cluster, specs in changed.items():
             report = await self.mounts.for_request(cluster, {spec.name for spec in specs}, wanted=may_have_data)
+            before = {spec.name: spec for spec in await self.pins.declared(cluster)}
             for spec in specs:
-                risks = [*file_risks(report, spec, is_replaced=False), *await self.versions(cluster, [spec], {})]
+                risks = [*file_risks(report, spec, is_replaced=False)]
+                risks += await self.versions.risks(DatabaseChange(cluster, [spec]))
+                if spec.name in before:
+                    risks += await self.unmounts(cluster, before[spec.name], spec)
                 notes[spec.key] = judge_risks(spec.name, risks, Acceptance(Road.BY_HAND)).remarks
         return notes
 
@@ -121,35 +124,13 @@ class DataRisks:
         except (NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError, TimeoutError):
             return ()
 
-    # --- Databases
+    # --- Lost mounts
 
-    async def versions(
-        self,
-        cluster: str,
-        wanted: Sequence[WorkloadSpec],
-        live: Mapping[str, str],
-        unmanaged: Sequence[WorkloadSpec] = (),
+    async def unmounts(
+        self, cluster: str, old: WorkloadSpec, new: WorkloadSpec, told: Collection[str] = ()
     ) -> list[Risk]:
-        """The risks of the `wanted` databases that cannot read their files. `live` has the services' images, by name.
-
-        A database is known by its volume, since its service may get another name in the same change.
-        """
-        volumes = sorted({volume for spec in wanted for volume in database_volumes(spec)})
-        before = [*await self.pins.declared(cluster), *unmanaged] if volumes else []
-        risks: list[Risk] = []
-        for volume in volumes:
-            new = database_of(volume, wanted)
-            assert new is not None
-            old = database_of(volume, (spec for spec in before if spec.name == new.name)) or database_of(volume, before)
-            if old is None:
-                continue
-            record = await self.observations.record(old.key)
-            document = await self.catalog.get(new.key)
-            database = DeployedDatabase(
-                old,
-                live_image=live.get(old.name, ""),
-                proven_image=old.image if old in unmanaged else record.settled_image_spec,
-                is_stopped=bool(document and stopped_by(document)),
-            )
-            risks += version_risks(volume, database, new)
-        return risks
+        """The risks of the mounts that a workload loses, except for the `told` sources and volumes that no node has."""
+        lost = [mount for mount in lost_mounts(old, new) if mount.source not in told]
+        local = {mount.source for mount in lost if is_local(mount)}
+        exists = await self._existence(cluster, local, await self.pins.stored(cluster)) if local else {}
+        return [unmount_risk(new, mount) for mount in lost if exists.get(mount.source) is not False]

@@ -3,6 +3,7 @@
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.data_risks import DataRisks
+from skep.controller.admission.database_versions import DatabaseVersions
 from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
@@ -28,6 +29,7 @@ from skep.controller.kinds.stack import StackKind
 from skep.controller.kinds.workload import WorkloadKind
 from skep.controller.loop.backend import Backend
 from skep.controller.loop.late_calls import LateCalls
+from skep.controller.operations.listeners import StartingReplicas
 from skep.controller.runs.guard import RunGuard
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.object_drivers import ObjectDrivers
@@ -113,6 +115,7 @@ class Objects:
         plugins = world.plugins
         clusters = world.clusters
         static = world.static
+        versions = DatabaseVersions(catalog, core.observations, clusters, static, core.pins, core.node_engines.of_node)
         return Checks(
             catalog,
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
@@ -129,7 +132,7 @@ class Objects:
                 core.node_engines.has_login,
             ),
             SubnetChecks(catalog, topology, clusters, static),
-            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts),
+            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts, versions),
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:
@@ -143,7 +146,8 @@ class Objects:
             core.observations, core.client_logins, RecentImages(world.clock, core.group_images), core.builds
         )
         core.stack_records.listeners.append(lambda stack: world.wakeups.wake(Key(Kind.STACK, stack)))
-        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records)
+        is_closed = StartingReplicas(core.replicas, core.node_engines, world.clock).is_closed
+        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records, is_closed)
 
     def _group_backend(self, term: int) -> Backend:
         core = self._core

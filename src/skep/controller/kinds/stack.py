@@ -16,6 +16,7 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.stacks.cluster import StackClusters
+from skep.controller.stacks.database_starts import IsClosed
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
@@ -95,6 +96,7 @@ class StackKind(KindHandler):
         logs: WorkloadLogs,
         pause: SitePause,
         transfers: StackTransferRecords,
+        is_closed: IsClosed,
     ) -> None:
         self._parts = parts
         self._catalog = parts.catalog
@@ -112,6 +114,7 @@ class StackKind(KindHandler):
             StackRisks(parts.checks.risks, services),
         )
         self._transfers = transfers
+        self._is_closed = is_closed
         self.gates: list[Gate] = []
         self.trials = Trials(parts.catalog, parts.observations, parts.clock)
         self._reconciler: StackReconciler | None = None
@@ -136,6 +139,7 @@ class StackKind(KindHandler):
             check_rollback,
             self._transfers.of,
             lambda key: tasks_of(parts.observations.seen(key)),
+            self._is_closed,
         )
         self._reconciler = StackReconciler(
             parts.catalog,

@@ -5,11 +5,19 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.operations.node_engines import NodeEngines, Replica, task_replica
+from skep.controller.operations.node_engines import NodeEngines, Replica, Replicas, task_replica
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.exec import STDOUT, ExecRequest
+from skep.model.spec import Key
 from skep.planner.doctor.subnets import subnets_of
-from skep.planner.urls.listeners import SOCKETS_COMMAND, Address, is_reachable, listening_addresses, unreachable_text
+from skep.planner.urls.listeners import (
+    SOCKETS_COMMAND,
+    Address,
+    is_closed,
+    is_reachable,
+    listening_addresses,
+    unreachable_text,
+)
 from skep.planner.urls.proxies import proxy_networks
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, RunsCommands, can
@@ -81,7 +89,7 @@ class Listeners:
             now_s = self._clock.monotonic_s()
             reading.due_s = now_s + max(PAUSE_S, 0.0 if reading.wrong else PAUSE_SHARE * (now_s - reading.first_s))
             try:
-                addresses = listening_addresses(await self._sockets(reading.replica), reading.port)
+                addresses = listening_addresses(await _sockets(self._engines, reading.replica), reading.port)
                 is_in_doubt = addresses and not is_reachable(addresses, ())
                 subnets = await self._subnets(reading.replica.cluster, networks) if is_in_doubt else []
             except StaleTermError:
@@ -92,25 +100,44 @@ class Listeners:
         reading.is_reachable = is_reachable(addresses, subnets)
         reading.wrong = addresses if subnets and not reading.is_reachable else frozenset()
 
-    async def _sockets(self, replica: Replica) -> str:
-        """The output of SOCKETS_COMMAND. Its exit code says nothing: a host without IPv6 lacks one of the files."""
-        engine = await self._engines.of_replica(replica)
-        if not can(engine, RunsCommands):
-            return ""
-        output = bytearray()
-        async with engine.exec(replica.container, ExecRequest(SOCKETS_COMMAND)) as process:
-            while piece := await process.read():
-                stream, data = piece
-                if stream == STDOUT:
-                    output += data
-                if len(output) > OUTPUT_BYTES_MAX:
-                    return ""
-        return output.decode(errors="replace")
-
     async def _subnets(self, cluster: str, networks: set[str]) -> list[str]:
         manager = await self._clusters.manager(cluster)
         listed = await manager.cluster_objects("network")
         return [str(subnet) for one in listed if one.id in networks for subnet in subnets_of(one.spec, "Subnet")]
+
+
+@dataclass(frozen=True, slots=True)
+class StartingReplicas:
+    """Tells whether the new containers of a workload have begun to listen."""
+
+    replicas: Replicas
+    engines: NodeEngines
+    clock: Clock
+
+    async def is_closed(self, key: Key, age_max_s: float) -> bool:
+        """Whether a container of at most this age is seen to accept no connections. May raise TimeoutError."""
+        for replica in await self.replicas.of_workload(key):
+            if replica.running and self.clock.wall_s() - replica.created_s <= age_max_s:
+                async with asyncio.timeout(READ_S):
+                    if is_closed(await _sockets(self.engines, replica)):
+                        return True
+        return False
+
+
+async def _sockets(engines: NodeEngines, replica: Replica) -> str:
+    """The output of SOCKETS_COMMAND. Its exit code says nothing: a host without IPv6 lacks one of the files."""
+    engine = await engines.of_replica(replica)
+    if not can(engine, RunsCommands):
+        return ""
+    output = bytearray()
+    async with engine.exec(replica.container, ExecRequest(SOCKETS_COMMAND)) as process:
+        while piece := await process.read():
+            stream, data = piece
+            if stream == STDOUT:
+                output += data
+            if len(output) > OUTPUT_BYTES_MAX:
+                return ""
+    return output.decode(errors="replace")
 
 
 def _running(cluster: str, swarm: SwarmData, service: str) -> list[Replica]:

@@ -10,12 +10,15 @@ from skep.model.domains import PROXY_NETWORK
 from skep.model.engine import ClusterKind, ClusterSnapshot
 from skep.model.errors import Fault
 from skep.model.remarks import Remark, as_notes
+from skep.model.risks import Road
 from skep.model.spec import StackSpec
 from skep.model.volumes import backup_policies, kept_volumes
+from skep.planner.backups.database_upgrades import moving_tag_risks
 from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_faults, set_notes
 from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import Inventory, declared
+from skep.planner.stacks.risks import Acceptance, judge_risks
 from skep.planner.volumes.checks import pin_faults, unpinned_data
 from skep.planner.volumes.pins import pinned_by
 
@@ -45,6 +48,8 @@ def remarks_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec], now_s: fl
     pinned = {volume for workload in survey.workloads for volume in pinned_by(workload)}
     for workload in survey.workloads:
         yield from as_notes(unpinned_data(workload, pinned.intersection(kept_volumes(workload))))
+    risks = (risk for workload in survey.workloads for risk in moving_tag_risks(workload))
+    yield from judge_risks(spec.name, risks, Acceptance(Road.INSTALL)).remarks
     workloads = [workload for stack in folder for workload in workloads_of(stack, stack.cluster)]
     yield from policy_notes(backup_policies(survey.workloads), (), workloads, now_s)
     if effects := policy_effects(spec.name, spec.contents, workloads, {}):

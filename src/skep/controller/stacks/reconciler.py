@@ -23,6 +23,7 @@ from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, differs, good_releases, stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.stacks.cluster import StackClusters
+from skep.controller.stacks.database_starts import DatabaseStarts, IsClosed
 from skep.controller.stacks.failed_releases import asks_for_rollback, obstacle_of, release_of, serving_spec
 from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.trials import Trials
@@ -95,6 +96,7 @@ class WorkloadAccess:
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
     transfers: Callable[[str], StackTransferRecord]
     tasks: Callable[[Key], Sequence[Task]]
+    is_closed: IsClosed
 
 
 @dataclass(slots=True)
@@ -156,6 +158,7 @@ class StackReconciler:
         self._clusters = clusters
         self._workloads = workloads
         self._trials = trials
+        self._databases = DatabaseStarts(workloads.is_closed)
         self._clock = clock
         self._rng = rng
         self.owned = OwnedWorkloads(catalog)
@@ -209,6 +212,7 @@ class StackReconciler:
             facts = replace(facts, cluster=ClusterFacts(hold))
         if await self._advance_stops(document, facts):
             return ReconcileResult(0.0)
+        facts = replace(facts, closed_databases=await self._databases.look(document, check.cluster, facts))
         plan = await compute_off_loop([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
         if not facts.succeeded and (plan.failure or plan.ready):
             await self._mark_failed_services(document, plan)
@@ -368,6 +372,7 @@ class StackReconciler:
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
             data_note=deploy.data_note,
             backup_note=saved_note(deploy),
+            closed_databases=self._databases.known(document),
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
@@ -617,6 +622,7 @@ class StackReconciler:
         self._checks.pop(key, None)
         self._gated.pop(key, None)
         self._trials.forget(key)
+        self._databases.forget(key)
         self._clusters.objects.forget(key)
         await self._records.confirm(key)
         await self._records.erase(key)

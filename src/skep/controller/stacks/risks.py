@@ -1,9 +1,11 @@
 """Finds the risks of a stack's deploy. Every road comes here, and `planner/stacks/risks.py` has their rules."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from skep.controller.admission.data_risks import DataRisks
+from skep.controller.admission.database_versions import DatabaseChange
 from skep.controller.node_facts.mounts import may_have_data
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.failed_images import failed_image_risks
@@ -12,7 +14,7 @@ from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.doctor import AnonymousMount
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
-from skep.model.spec import StackSpec
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.views import ApplyOptions
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
@@ -50,24 +52,39 @@ class StackRisks:
 
     async def _of_specs(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
         live = live_images(survey.services.values())
+        choose = partial(self._next_image, survey, options)
+        databases = DatabaseChange(survey.cluster.name, survey.workloads, live, survey.unmanaged(), choose)
         outdated = options.sender.outdated_builds if options.sender else ()
         risks = [
             *await self._of_volumes(survey, options),
-            *await self.data.versions(survey.cluster.name, survey.workloads, live, survey.unmanaged()),
+            *await self.data.versions.risks(databases),
             *failed_image_risks(survey.spec, survey.before, outdated),
         ]
         if survey.rollback is None and survey.changes_rules():
             risks.append(rules_risk(survey.spec, options.road_of(survey.spec.name)))
         return risks
 
-    async def _of_volumes(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
-        """The risks of changed mounts. A volume that a changed path leaves is not named again as a swap."""
-        paths = survey.path_changes()
+    async def _next_image(self, survey: StackSurvey, options: ApplyOptions, spec: WorkloadSpec) -> str:
+        """The reference that the deploy would give a service, or "" if its pin stays. A rollback asks no registry."""
         if survey.rollback:
-            return [replace(one.risk, text=f"{one.effect}. A rollback moves no data", remedy="") for one in paths]
+            restored = survey.restored_image(spec.name)
+            return restored.image if restored else ""
+        resolve = options.resolve or survey.spec.resolve_image == "always"
+        if not (survey.manager or resolve):
+            return ""
+        images = replace(self.services.images, options=options, failed={})
+        return (await images.choose(survey, spec, resolve=resolve)).reference
+
+    async def _of_volumes(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
+        """The risks of changed mounts. Each volume is named once: as a changed path, a swap or a lost mount."""
+        paths = survey.path_changes()
         risks = [change.risk for change in paths]
+        told = {change.volume for change in paths}
+        if survey.rollback:
+            risks += await self._of_lost_mounts(survey, told)
+            return [replace(risk, text=f"{risk.text}. A rollback moves no data", remedy="") for risk in risks]
         if survey.cluster.kind in CONTAINER_CLUSTERS:
-            return risks
+            return [*risks, *await self._of_lost_mounts(survey, told)]
         folder = _folder(survey, options)
         # A service that has left the file may still run on its volume when it returns.
         names = {spec.name for spec in survey.workloads}
@@ -79,7 +96,17 @@ class StackRisks:
             is_told = {use.volume for use in own.dropped} <= {change.volume for change in paths}
             if survey.spec.name in swapped_stacks(own) and not is_told:
                 risks.append(swap_risk(kind, own, lacking))
+                told.update(use.volume for use in own.dropped)
+        risks += await self._of_lost_mounts(survey, told)
         return [*risks, *await self._of_invalid_stacks(survey, folder, volume_uses(running))]
+
+    async def _of_lost_mounts(self, survey: StackSurvey, told: Collection[str]) -> list[Risk]:
+        wanted = {spec.name: spec for spec in survey.workloads}
+        risks: list[Risk] = []
+        for old in (*survey.deployed(), *survey.unmanaged()):
+            if old.name in wanted:
+                risks += await self.data.unmounts(survey.cluster.name, old, wanted[old.name], told)
+        return risks
 
     async def _of_invalid_stacks(
         self, survey: StackSurvey, folder: FolderVolumes, running: Sequence[VolumeUse]

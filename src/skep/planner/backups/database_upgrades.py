@@ -8,11 +8,13 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from skep.model.builds import is_build
+from skep.model.builds import UNBUILT, is_build, readable
 from skep.model.database_images import Server, major_of, server_in, tag_of
+from skep.model.images import build_of
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import WorkloadSpec
 from skep.planner.backups.database_files import leaves_image
+from skep.planner.volumes.databases import database_volumes
 
 _Version = tuple[int, ...]
 
@@ -32,34 +34,99 @@ _MOVING_TAGS: Mapping[Server, tuple[re.Pattern[str], _Version]] = {
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseImage:
+    """An image by its `tag` in the spec, and by the `reference` that its containers get.
+
+    twin: the official image of the version that a node's copy names, or "".
+    """
+
+    tag: str
+    reference: str
+    twin: str = ""
+
+    @property
+    def name(self) -> str:
+        """The name that tells most about its version. Empty for a build that no node has described."""
+        return self.twin or ("" if is_build(self.tag) else self.tag)
+
+
+@dataclass(frozen=True, slots=True)
 class DeployedDatabase:
-    """A database before a deploy. `proven_image` is the last image with which it has come up, or ""."""
+    """A database before a deploy. `proven` is the last image with which it has come up, if any."""
 
     spec: WorkloadSpec
-    live_image: str
-    proven_image: str
+    declared: DatabaseImage
+    live: DatabaseImage
+    proven: DatabaseImage | None
     is_stopped: bool
 
 
-def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec) -> Iterator[Risk]:
-    """The risk of running the `new` database on the old one's volume, if there is one.
+def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec, image: DatabaseImage) -> Iterator[Risk]:
+    """The risk of running the `new` database with this `image` on the old one's volume, if there is one.
 
     A version that has never come up has left the files as they were, so the way back from it is free.
     """
-    writer = old.proven_image or old.spec.image
-    is_deployed = any(_title(image) == _title(new.image) for image in (old.spec.image, old.live_image) if image)
-    if is_deployed or new.schedule or leaves_image(new) or not cannot_read(new.image, writer):
+    if new.schedule or leaves_image(new):
+        return
+    writer = old.proven or old.declared
+    is_pulled_anew = can_move(image.reference) and image.tag != writer.tag  # a node's copy may be outdated
+    reader = image.tag if is_pulled_anew and cannot_read(image.tag, writer.name) else image.name
+    if not cannot_read(reader, writer.name):
+        yield from _unknown_version_risks(volume, new, image, writer)
+        return
+    if any(_title(deployed.name) == _title(reader) for deployed in (old.declared, old.live) if _version(deployed.name)):
         return
     is_scaled_down = new.mode == "replicated" and not (old.spec.count or new.count)
     is_disposable = any(mount.disposable for mount in new.mounts if mount.source == volume)
-    is_idle = old.is_stopped or is_scaled_down or is_disposable or not old.proven_image
+    is_idle = old.is_stopped or is_scaled_down or is_disposable or not old.proven
     yield Risk(
         RiskKind.IDLE_DATABASE_VERSION if is_idle else RiskKind.DATABASE_VERSION,
-        f"{new.name} would start empty or not at all, because {_title(new.image)} cannot read the files of "
-        f"{_version_text(writer)} in volume {volume}",
-        f"services.{new.stack.service}.image" if new.stack else "",
+        f"{new.name} would start empty or not at all, because {_title(reader)} cannot read the files of "
+        f"{_version_text(writer.name)} in volume {volume}",
+        _image_path(new),
         remedy="Take a dump and stop the service before this deploy, and restore that dump before you start it again",
     )
+
+
+def _unknown_version_risks(
+    volume: str, new: WorkloadSpec, image: DatabaseImage, writer: DatabaseImage
+) -> Iterator[Risk]:
+    """The risk of another image without proof against it. A build that is yet to be made is judged afterwards."""
+    if image.reference == writer.reference or tag_of(image.tag) == UNBUILT:
+        return
+    if moving := [*moving_tag_risks(new)]:
+        yield from moving
+        return
+    unknown = [one for one in (image, writer) if not (server_in(one.name) and _version(one.name))]
+    if unknown and (server_in(image.name) or server_in(writer.name)):
+        yield Risk(
+            RiskKind.DATABASE_VERSION_UNKNOWN,
+            f"{new.name} may start empty or not at all: skep cannot tell the version of {readable(unknown[0].tag)}",
+            _image_path(new),
+            remedy=f"Check that the new image can read the files in volume {volume}",
+        )
+
+
+def moving_tag_risks(spec: WorkloadSpec) -> Iterator[Risk]:
+    """The risk of a database whose tag names no version, and so moves on to the next major one."""
+    server = server_in(spec.image)
+    has_data = bool(database_volumes(spec).intersection(mount.source for mount in spec.mounts if not mount.disposable))
+    if server and has_data and can_move(spec.image) and not (_version(spec.image) or spec.schedule):
+        yield Risk(
+            RiskKind.DATABASE_VERSION_UNKNOWN,
+            f"a pull of {spec.image} may bring a version that cannot read its files",
+            _image_path(spec),
+            remedy=f"Give {spec.name} a tag with its major version of {_NAMES[server]}",
+        )
+
+
+def can_move(reference: str) -> bool:
+    """Whether a reference may name another image later."""
+    return not (build_of(reference) or is_build(reference))
+
+
+def _image_path(spec: WorkloadSpec) -> str:
+    return f"services.{spec.stack.service}.image" if spec.stack else ""
 
 
 def cannot_read(reader: str, writer: str) -> bool:

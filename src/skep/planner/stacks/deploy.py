@@ -169,6 +169,7 @@ class StackFacts:
     vanished: the reason to wait if another tool has removed all of them at once.
     data_note: as in `Deploy`.
     backup_note: names the backup from before the release, or says that there is none.
+    closed_databases: the awaited services that are healthy, but do not listen yet.
     """
 
     generation: int
@@ -189,6 +190,7 @@ class StackFacts:
     data_note: str = ""
     backup_note: str = ""
     trial: Trial = Trial()
+    closed_databases: frozenset[str] = frozenset()
 
     @property
     def awaits_start(self) -> bool:
@@ -274,6 +276,8 @@ def _reached_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wal
     status = _workload_status(facts, view, service.written_s, wall_s)
     if service.is_kept_job and status.state not in (*UP, ServiceState.TAKEN_OVER):
         return ServiceStatus(ServiceState.KEPT, status.detail)
+    if service.name in facts.closed_databases and status.state is ServiceState.READY:
+        return ServiceStatus(ServiceState.DEPLOYING, "accepts no connections yet, as while its init scripts run")
     return status
 
 

@@ -23,6 +23,12 @@ def listening_addresses(sockets: str, port: int) -> frozenset[Address]:
     return frozenset(_address(address) for address, own in _LISTENING.findall(sockets) if int(own, 16) == port)
 
 
+def is_closed(sockets: str) -> bool:
+    """Whether the output of SOCKETS_COMMAND shows that no other container can connect to any port."""
+    has_table = "local_address" in sockets
+    return has_table and all(_address(address).is_loopback for address, _ in _LISTENING.findall(sockets))
+
+
 def _address(digits: str) -> Address:
     """An address as a little-endian kernel prints it: in words of four bytes, each reversed."""
     words = struct.iter_unpack("4s", bytes.fromhex(digits))

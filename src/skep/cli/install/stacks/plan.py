@@ -80,6 +80,8 @@ def plan_stacks(
         else:
             if plan.is_blocked:
                 action = "blocked, and will not be deployed"
+                if stack.stack.builds and options.builds_again:
+                    action += " unless a new build removes the cause"
                 plan = replace(plan, remarks=_without_notes(plan.remarks))
                 remarks = _without_notes(remarks)
             changes = _changes(stack, plan, options)

@@ -1,0 +1,43 @@
+"""Finds the mounts that a service loses. Their files stay on the node, but the service no longer sees them."""
+
+import posixpath
+
+from skep.model.risks import Risk, RiskKind
+from skep.model.spec import Mount, WorkloadSpec
+from skep.planner.volumes.checks import data_mounts
+from skep.planner.volumes.databases import database_volumes
+
+
+def lost_mounts(old: WorkloadSpec, new: WorkloadSpec) -> list[Mount]:
+    """The old workload's volumes and written host paths that the new one lacks, or has only at another target."""
+    read = (mount for mount in old.mounts if mount.type == "volume" and mount.read_only and not mount.disposable)
+    kept = {_place(mount) for mount in new.mounts}
+    lost = (mount for mount in (*data_mounts(old), *read) if mount.source and _place(mount) not in kept)
+    return [mount for mount in lost if not _follows_database(old, new, mount)]
+
+
+def _place(mount: Mount) -> tuple[str, ...]:
+    return tuple(map(posixpath.normpath, (mount.source, mount.subpath, mount.target)))
+
+
+def _follows_database(old: WorkloadSpec, new: WorkloadSpec, mount: Mount) -> bool:
+    """Whether a database's volume moves with a change of its image, as PostgreSQL 18 asks."""
+    return old.image != new.image and mount.source in database_volumes(old) & database_volumes(new)
+
+
+def unmount_risk(new: WorkloadSpec, lost: Mount) -> Risk:
+    """The risk of one of the `lost_mounts`."""
+    source = f"volume {lost.source}" if lost.type == "volume" else lost.source
+    if lost.subpath:
+        source = f"{lost.subpath} in {source}"
+    text = f"{new.name} would no longer have the files of {source} at {lost.target}"
+    if targets := [
+        mount.target for mount in new.mounts if (mount.source, mount.subpath) == (lost.source, lost.subpath)
+    ]:
+        text += f", but only at {' and '.join(targets)}"
+    return Risk(
+        RiskKind.MOUNT_LOST,
+        text,
+        f"services.{new.stack.service}.volumes" if new.stack else "",
+        remedy=f"Keep the mount at {lost.target}, unless the change is meant",
+    )

@@ -1,0 +1,62 @@
+"""The mounts that a change takes from a service, and the volumes that a user's command may share."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.spec import Mount, Restart, WorkloadSpec
+from skep.planner.volumes.sharing import shared_volumes
+from skep.planner.volumes.unmounts import lost_mounts
+
+DATA = Mount("volume", "/data", "data")
+PGDATA = replace(DATA, target="/var/lib/postgresql/data")
+ON_HOST = Mount("bind", "/data", "/srv/data")
+WEB = WorkloadSpec("web", "web:1", 1, mounts=(DATA,))
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_lost"),
+    [
+        (DATA, (), True),
+        (DATA, (replace(DATA, target="/dta"),), True),
+        (DATA, (replace(DATA, source=""),), True),
+        (DATA, (replace(DATA, subpath="part"),), True),
+        (DATA, (Mount("tmpfs", "/data"),), True),
+        (DATA, (ON_HOST,), True),
+        (ON_HOST, (DATA,), True),
+        (replace(DATA, read_only=True), (), True),
+        (DATA, (replace(DATA, target="/data/", read_only=True),), False),
+        (replace(DATA, disposable=True), (), False),
+        (replace(ON_HOST, read_only=True), (), False),
+        (replace(ON_HOST, source="/var/run/docker.sock"), (), False),
+    ],
+)
+def test_a_mount_is_lost_unless_its_files_stay_in_place(before: Mount, after: tuple[Mount, ...], is_lost: bool) -> None:
+    assert lost_mounts(replace(WEB, mounts=(before,)), replace(WEB, mounts=after)) == ([before] if is_lost else [])
+
+
+def test_a_databases_volume_may_move_only_with_its_image() -> None:
+    old = WorkloadSpec("db", "postgres:17", 1, mounts=(PGDATA,))
+    moved = replace(old, mounts=(replace(DATA, target="/var/lib/postgresql"),))
+    assert lost_mounts(old, moved)
+    assert not lost_mounts(old, replace(moved, image="postgres:18"))
+
+
+OVERLAPPING = replace(WEB, updating=replace(WEB.updating, order="start-first"))
+WORKER = replace(WEB, name="worker")
+SHARED = {"start-first": [OVERLAPPING], "two replicas": [replace(WEB, count=2)], "two services": [WEB, WORKER]}
+EXCLUSIVE = {
+    "one replica": [WEB],
+    "one on each node": [replace(WEB, mode="global")],
+    "a reader": [WEB, replace(WORKER, mounts=(replace(DATA, read_only=True),))],
+    "a job": [WEB, replace(WORKER, restart=Restart(policy="never"))],
+    "no replicas": [WORKER, replace(OVERLAPPING, count=0)],
+    "redis": [OVERLAPPING, replace(WORKER, image="redis:8")],
+    "own postgres": [WEB, replace(WORKER, mounts=(PGDATA,))],
+    "own mongo": [replace(OVERLAPPING, mounts=(replace(DATA, target="/data/db"),))],
+}
+
+
+@pytest.mark.parametrize("case", [*SHARED, *EXCLUSIVE])
+def test_only_two_writers_without_a_database_share_a_volume(case: str) -> None:
+    assert shared_volumes((SHARED | EXCLUSIVE)[case]) == ({"data"} if case in SHARED else set())
