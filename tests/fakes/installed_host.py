@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.installation.hosts.host import UP_S
+from skep.model.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.firewall import FirewallTable, HostFirewall
 from skep.model.host_obstacles import HostObstacles
@@ -27,6 +28,7 @@ from skep.model.installation import (
 from skep.model.leadership import LeaderView
 from skep.model.swarm_links import SwarmLink
 from skep.settings.installed import AGE_KEY_FILE
+from tests.fakes.probes import ROOMY
 
 _NUMBERS = itertools.count(1)
 
@@ -80,6 +82,9 @@ class FakeHost:
         self.links: frozenset[SwarmLink] = frozenset()
         self.images: dict[str, str] = {}
         self.checked_ids: set[str] = set()
+        self.disk = ROOMY
+        self.image_bytes = 0
+        self.memory_kills = 0
 
     @property
     def address(self) -> str:
@@ -342,6 +347,17 @@ class FakeHost:
         async with self._operation("has_health_check", needs_lock=False):
             self._require(image in self.images, f"No such image: {image}")
         return self.images[image] in self.checked_ids
+
+    async def builder_disk(self, images: Collection[str]) -> BuilderDisk:
+        async with self._operation("builder_disk", needs_lock=False):
+            self._require(self.state.has_docker, "docker: not found")
+        return BuilderDisk(self.disk, f"node-{self.address}", self.image_bytes if self.images.keys() & images else 0)
+
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
+        kills_before = self.memory_kills
+        while True:
+            on_sample(BuilderSample(self.disk, self.memory_kills - kills_before))
+            await asyncio.sleep(0.2)
 
     async def rename_image(self, image: str, name: str) -> None:
         async with self._operation("rename_image", needs_lock=False):

@@ -6,5 +6,5 @@ copies each build from there to the other nodes.
 
 Read `builder.py` first: it decides which services to build, and keeps the record. `bake.py` runs Docker's program,
 `origins.py` asks git about a source, and `leaks.py` finds private files that a context would put into an image.
-Both ask `contexts.py` which files a build takes.
+Both ask `contexts.py` which files a build takes. `guard.py` protects the builder's disk and memory.
 """

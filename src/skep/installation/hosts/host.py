@@ -6,6 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
+from skep.model.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RejectedError, SkepError
 from skep.model.firewall import FirewallTable
 from skep.model.host_obstacles import HostObstacles
@@ -155,6 +156,12 @@ class Host(Protocol):
 
     async def has_health_check(self, image: str) -> bool:
         """Whether an image of the host's Engine has a `HEALTHCHECK`, which may be its base image's."""
+
+    async def builder_disk(self, images: Collection[str]) -> BuilderDisk:
+        """Measure the disk of the images, and those of these images that the host has."""
+
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
+        """Until cancelled, report samples, and have the kernel kill the steps of builds first if memory runs out."""
 
     async def rename_image(self, image: str, name: str) -> None:
         """Give an image another name in place of this one."""

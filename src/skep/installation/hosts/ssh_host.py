@@ -8,18 +8,19 @@ import shlex
 import socket
 import threading
 import time
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 
-from skep.installation.hosts import facts, firewall, scripts, server_access
+from skep.installation.hosts import build_watch, facts, firewall, scripts, server_access
 from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host
 from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
 from skep.installation.hosts.passphrases import Passphrases
+from skep.model.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.firewall import FirewallTable
 from skep.model.host_obstacles import HostObstacles
@@ -364,6 +365,13 @@ class SshHost:
     async def has_health_check(self, image: str) -> bool:
         found = facts.plain_facts(await self._run("inspect an image", scripts.FIND_HEALTH_CHECK, image=image))
         return "healthcheck" in found
+
+    async def builder_disk(self, images: Collection[str]) -> BuilderDisk:
+        output = await self._run("measure its disk", build_watch.MEASURE_BUILDER, images=" ".join(images))
+        return build_watch.read_builder(output)
+
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
+        await build_watch.watch_builds(self._ssh, self._target, on_sample)
 
     async def rename_image(self, image: str, name: str) -> None:
         await self._run("rename an image", scripts.RENAME_IMAGE, image=image, name=name)
