@@ -41,7 +41,7 @@ PARTS = (
         "plugins contract/test_clouds.py contract/test_flavor*.py contract/test_*instance*.py",
     ),
     Part("infrakit", "InfraKit's protocol, programs and documents", "infrakit"),
-    Part("hosts", "People's own hosts, over SSH", "engines/test_ssh_hosts.py contract/test_host_control.py"),
+    Part("hosts", "People's own hosts, over SSH", "engines/test_ssh_hosts.py contract/test_host_*.py"),
     Part("installation", "The folder, its secrets, and skep install", "installation"),
     Part("source", "Deploys from git", "source planner/source contract/test_source.py"),
     Part("releases", "Rollouts, rollbacks, images and drift"),

@@ -154,7 +154,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "disk_check_s",
         600.0,
         "s",
-        "How often a job measures the disk of each node. 0 turns that off, and with it the problem DiskNearlyFull.",
+        "How often a job measures the disk of each node. 0 turns off DiskNearlyFull and KilledForMemory too.",
         most=DAY_S,
     ),
     _setting(

@@ -463,7 +463,7 @@ export interface Info {
   pid: number;
 }
 
-export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "recent-build" | "no-registry" | "unknown" | "refused";
+export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "recent-build" | "unsaved" | "backup" | "no-registry" | "unknown" | "refused";
 
 export interface KeyView {
   key: string;
@@ -594,6 +594,7 @@ export interface NodeCleaningView {
   diskAfter: DiskUse | null;
   diskError: string;
   buildCacheBytes: number | null;
+  diskAgeSeconds: number;
 }
 
 export interface NodeListView {
@@ -917,6 +918,11 @@ export interface RollbackBody {
   to?: number | null;
   why?: string;
   ifGeneration?: number | null;
+}
+
+export interface RoomBody {
+  node: string;
+  neededBytes: number;
 }
 
 export interface Round {
