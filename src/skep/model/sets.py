@@ -359,6 +359,11 @@ class StoredStackTransfer:
         return bool(self.request and self.request.fill)
 
     @property
+    def ends_before_clean_up(self) -> bool:
+        """Whether services wait for its end: those of a rebuild, or those of the release that it precedes."""
+        return self.is_rebuild or bool(self.transfer.release and not self.outcome)
+
+    @property
     def running(self) -> list[StoredStep]:
         return [step for step in self.steps if step.is_running]
 

@@ -137,7 +137,8 @@ class TransferDriver:
         if has_steps_left and not await self._has_cluster(transfer):
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
-        if not has_steps_left:
+        is_seal_waiting = transfer.is_active and orders.set_of(stored) is not None and not stored.outcome
+        if not has_steps_left and not is_seal_waiting:
             stored = await self._remove_spent_jobs(stored, work)
             stored = await self._remove_staged_copies(stored)
         if not transfer.is_active:

@@ -38,14 +38,13 @@ from skep.planner.sets import app_outcomes, app_requests, recipes
 from skep.planner.sets.app_requests import ERROR_LINES, Chore, Original
 from skep.planner.stacks.objects import with_deployed_names
 from skep.ports import Clock, Engine
-from skep.service_updates import send_update
 from skep.specs.hidden_values import HiddenValues, values_of_service
 from skep.store.documents import spec_of
 
 PROGRESS_S = 5.0
 """The time between two reads of a command's log."""
 
-_HELPER = "-vol"
+HELPER = "-vol"
 """Added to the name of an order's job, this gives the name of its helper job."""
 
 
@@ -83,7 +82,6 @@ class AppJobs:
         self._clock = clock
         self._engine_of = engine_of
         self._watches: dict[str, _Watch] = {}
-        self._retired: set[str] = set()
 
     async def create(self, order: AppOrder) -> None:
         """Create the order's job, unless it exists. Raises RejectedError if it cannot start."""
@@ -119,7 +117,7 @@ class AppJobs:
             return JobState(app_outcomes.no_health_check(order) if is_unchecked else Done(), has_started=True)
         if order.role is AppRole.DUMP:
             # The dump waits until its helper has made the volume writable, so the helper's failure is the dump's.
-            for helper in await self._driver(order, _HELPER).observe() or ():
+            for helper in await self._driver(order, HELPER).observe() or ():
                 if helper.end and helper.end != SUCCESS:
                     return JobState(app_outcomes.failure(order, helper.node_name, helper.end))
         return await self._progress(order, part)
@@ -130,7 +128,7 @@ class AppJobs:
         The volume's files may become the live database. So the result is `Done` only if the copy has exited cleanly,
         and has left its data in that volume.
         """
-        checks = await self._driver(order, _HELPER).observe()
+        checks = await self._driver(order, HELPER).observe()
         if checks is None:  # the check is created only after a clean stop
             return await self._stop_and_check(order)
         if checks and (end := checks[0].end):
@@ -143,35 +141,20 @@ class AppJobs:
         That is not certain while their node is down: it may only be cut off, and the container may still write.
         """
         has_job_ended = await self._driver(order).end()
-        has_helper_ended = await self._driver(order, _HELPER).end()
+        has_helper_ended = await self._driver(order, HELPER).end()
         return has_job_ended and has_helper_ended
-
-    async def retire(self, order: AppOrder) -> None:
-        """Have Swarm remove the container of a job whose success is stored. The service keeps its name taken.
-
-        Docker takes 2 s to remove a container that is on a network, which the clean-up would otherwise wait for. This
-        only saves time, so it is tried once, and may fail.
-        """
-        if order.name in self._retired:
-            return
-        self._retired.add(order.name)
-        with suppress(UnavailableError, NotReadyError, RejectedError, ConflictError, NotFoundError):
-            async with self._jobs.manager(order.cluster) as manager:
-                if service := await service_named(manager, order.name):
-                    await send_update(manager, service, app_requests.retired(service.spec), may_rerun=True, tasks=())
 
     async def remove(self, order: AppOrder) -> None:
         """Remove the services of the job and its helper. Call `stop` first if it may still run.
 
         `Scratch` removes the networks and volumes.
         """
-        for suffix in ("", _HELPER):
+        for suffix in ("", HELPER):
             await self._driver(order, suffix).remove()
-        self._retired.discard(order.name)
         self._watches.pop(order.name, None)
 
     def _driver(self, order: AppOrder, suffix: str = "") -> JobDriver:
-        """The handle of the order's job, or with `_HELPER` that of its helper job."""
+        """The handle of the order's job, or with `HELPER` that of its helper job."""
         return self._jobs.named(order.cluster, order.name + suffix)
 
     # --- Building the services
@@ -226,9 +209,9 @@ class AppJobs:
         """
         async with self._jobs.manager(order.cluster) as manager:
             image = await self._image.reference(order.cluster, manager, is_urgent=True)
-        labels = self._labels(order, _HELPER)
-        body = app_requests.chore_service(chore, order.name + _HELPER, order.node, volume, image, labels, arguments)
-        await self._driver(order, _HELPER).create(Job(order.cluster, body))
+        labels = self._labels(order, HELPER)
+        body = app_requests.chore_service(chore, order.name + HELPER, order.node, volume, image, labels, arguments)
+        await self._driver(order, HELPER).create(Job(order.cluster, body))
 
     def _labels(self, order: AppOrder, suffix: str = "") -> Mapping[str, str]:
         return {**self._jobs.labels(order.name + suffix), OWNER_LABEL: order.owner}

@@ -19,7 +19,7 @@ from skep.controller.backups.job_work import JobWork
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
-from skep.controller.sets.app_jobs import AppJobs
+from skep.controller.sets.app_jobs import HELPER, AppJobs
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.scratch import ScratchCleaner
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
@@ -166,9 +166,8 @@ class StackTransferDriver:
             await self._abort(stored)
             return StackTransferFacts()
         if transfer.step is StackStep.CLEAN:
-            if stored.is_rebuild:
-                # The services start only after this restore, so it ends now. `_clean_after_end` cleans up later.
-                return StackTransferFacts()
+            if stored.ends_before_clean_up:
+                return StackTransferFacts()  # `_clean_after_end` follows
             return await self._clean(stored, work)
         jobs: dict[int, JobState | None] = {}
         for step in stored.running:
@@ -268,7 +267,7 @@ class StackTransferDriver:
     async def _act(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> None:
         """Create the job of each running step that has none. The next cycle sees a rejection as the job's failure.
 
-        Then retire the jobs of the finished dumps, so that their containers are gone before the clean-up.
+        Then retire the finished jobs that hold a dump, so that their containers are gone before the clean-up.
         """
         for step in stored.running:
             if facts.jobs.get(step.number) is not None:
@@ -281,8 +280,14 @@ class StackTransferDriver:
                 elif step.kind is StackStep.VOLUMES:
                     await self._drive_volume_transfer(stored, step, work)
         for step in stored.steps:
-            if step.kind is StackStep.DUMP and step.state == "done":
-                await self._app_jobs.retire(app_order(stored, step))
+            if step.kind in (StackStep.DUMP, StackStep.SAVE) and step.state == "done":
+                await self._retire(stored, step)
+
+    async def _retire(self, stored: StoredStackTransfer, step: StoredStep) -> None:
+        name = job_name(stored, step)
+        await self._scratch.retire(stored.transfer.cluster, stored.owner, name)
+        if step.kind is StackStep.DUMP:
+            await self._scratch.retire(stored.transfer.cluster, stored.owner, name + HELPER)
 
     async def _drive_volume_transfer(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:
         """Start the transfer that saves or fills the real volumes, and tell it when the loads in place are complete.

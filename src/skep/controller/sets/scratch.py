@@ -15,6 +15,7 @@ from hashlib import sha256
 
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
+from skep.controller.workloads.swarm.actuator import service_named
 from skep.model.app_jobs import OWNER_LABEL, SCRATCH_PREFIX
 from skep.model.engine import Node, Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
@@ -24,8 +25,9 @@ from skep.model.runs import Job
 from skep.model.swarm_errors import is_missing_volume
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.progress import SUCCESS, is_stopping
-from skep.planner.sets.app_requests import GRACE_S, chore_service
+from skep.planner.sets.app_requests import GRACE_S, chore_service, retired
 from skep.ports import Clock, Engine
+from skep.service_updates import send_update
 
 REMOVAL_S = GRACE_S + 60.0
 """How long a transfer waits for its clean-up, which includes the stop of a copy. `sweeps.py` removes the rest."""
@@ -51,10 +53,26 @@ class ScratchCleaner:
         self._image = image
         self._clock = clock
         self._removal_began_s: dict[str, float] = {}
+        self._retired: dict[str, set[str]] = {}
 
     def labels(self, owner: str) -> Mapping[str, str]:
         """The labels with which a scratch volume must be created."""
         return {OWNER_LABEL: owner, CONTROLLER_LABEL: self._jobs.controller}
+
+    async def retire(self, cluster: str, owner: str, job: str) -> None:
+        """Have Swarm remove the container of a job whose success is stored. The service keeps its name taken.
+
+        Docker takes up to 2 s to remove a container, which `remove` would otherwise wait for. This only saves time,
+        so it is tried once, and may fail.
+        """
+        tried = self._retired.setdefault(owner, set())
+        if job in tried:
+            return
+        tried.add(job)
+        with suppress(*_NODE_ERRORS, ConflictError, NotFoundError):
+            async with self._jobs.manager(cluster) as manager:
+                if service := await service_named(manager, job):
+                    await send_update(manager, service, retired(service.spec), may_rerun=True, tasks=())
 
     async def remove(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
         """Remove all that a stack transfer has made. Call this until it no longer returns None.
@@ -62,6 +80,7 @@ class ScratchCleaner:
         The result is then a warning about what is left, or "" if all is gone. It waits for no dead node, and no longer
         than REMOVAL_S. `volumes` has the node's ID and the name of each scratch volume that may exist.
         """
+        self._retired.pop(owner, None)
         began_s = self._removal_began_s.setdefault(owner, self._clock.monotonic_s())
         warning = await self._try_removal(cluster, owner, volumes)
         if warning is None:

@@ -491,11 +491,11 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
     """End the transfer when its clean-up is done.
 
     In two cases it ends first, and the driver cleans up afterwards: if a copy on a real volume has not certainly ended,
-    and in a rebuild, whose services should not wait.
+    and if a rebuild or a release waits for it.
     """
     if facts.leftovers is not None:
         return cleaned(_ended(stored, facts.now_s), facts.leftovers)
-    if facts.copy_may_write or stored.is_rebuild:
+    if facts.copy_may_write or stored.ends_before_clean_up:
         return _ended(stored, facts.now_s)
     return Wait(describe_step(stored, step), STALL_S)
 
