@@ -45,6 +45,7 @@ _SECRETS = "/run/secrets"
 _LOCAL = "/repository"
 _SOURCE = "/source"
 _EMPTY_CACHE = "/tmp/cache"
+_OUTPUT = "/dev/shm/output"  # in memory, since the disk may be full
 
 _FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
 """Endings of the variables that name a file. Any other variable gets its secret's content."""
@@ -68,6 +69,12 @@ report() {{
         bytes=$(sed -n 's/^wchar: //p' "/proc/$(pidof "$1")/io" 2>/dev/null)
         echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
     done &)
+}}
+identify() {{
+    saved=$(sed -n 's/.*"snapshot_id":"\\([0-9a-f]*\\)".*/\\1/p' {_OUTPUT} 2>/dev/null)
+    set -- /cache/*/snapshots/*/"${{saved:-none}}"
+    if [ $# = 1 ] && [ -f "$1" ]; then printf '"id": "%s"\\n' "$(echo "$1" | cut -d/ -f3)"
+    else call cat config --no-lock; fi
 }}
 {READ_CHANGES}
 case $1 in
@@ -102,8 +109,8 @@ restore)
         locking "$@" --dry-run --overwrite=never --quiet && find {VOLUMES} -type f -links +1 -exec rm -f {{}} + || exit
     fi;;
 esac
-if [ -n "$SKEP_LIST" ]; then locking "$@" >/dev/null && call snapshots --no-lock "$SKEP_LIST"
-else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then call cat config --no-lock >&2; fi
+if [ -n "$SKEP_LIST" ]; then locking "$@" >{_OUTPUT} && call snapshots --no-lock "$SKEP_LIST"
+else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then identify >&2; fi
 code=$?
 [ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
 exit $code
@@ -113,6 +120,9 @@ exit $code
 Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume` or `read`. If the repository
 is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and SKEP_IDENTIFY
 print the repository's ID. It checks for a full disk itself, because restic's error cannot be logged on one.
+
+Each run of restic spends half a second on the key. restic names its cache after the repository's ID, so a job that has
+saved a snapshot takes the ID from the folder in which that is cached. Any other job asks restic.
 
 With SKEP_DATABASE, a backup tags its snapshot with the version of each data folder of PostgreSQL in it.
 
