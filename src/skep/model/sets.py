@@ -364,6 +364,11 @@ class StoredStackTransfer:
         return self.is_rebuild or bool(self.transfer.release and not self.outcome)
 
     @property
+    def has_files_beside_dumps(self) -> bool:
+        """Whether it is a backup whose volume transfer starts together with its dumps."""
+        return self.volumes is not None and self.volumes.awaits_dumps
+
+    @property
     def running(self) -> list[StoredStep]:
         return [step for step in self.steps if step.is_running]
 

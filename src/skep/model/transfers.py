@@ -388,6 +388,7 @@ class StackVolumesRequest:
     source_stack: the other stack whose set a restore reads, if any.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     selected: the services to whose volumes a restore is limited, by their short names.
+    awaits_dumps: a backup begins beside the stack's dumps, and takes only drafts until they are written.
     """
 
     kind: TransferKind
@@ -406,6 +407,7 @@ class StackVolumesRequest:
     ignore_space: bool = False
     may_stop: bool = True
     selected: tuple[str, ...] = ()
+    awaits_dumps: bool = False
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -507,6 +509,7 @@ class StoredTransfer:
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
     is_loaded: the volumes that are loaded in place are complete, and nothing writes them.
+    awaits_dumps: the stack's dumps are still being written, so a backup takes only drafts. That ended at `dumped_s`.
     """
 
     transfer: Transfer
@@ -539,6 +542,13 @@ class StoredTransfer:
     attempt: int = 0
     staged_on: tuple[str, ...] = ()
     may_stop: bool = True
+    awaits_dumps: bool = False
+    dumped_s: float = 0.0
+
+    @property
+    def unhindered_s(self) -> float:
+        """The time from which its duration counts. A wait for dumps says nothing about its volumes."""
+        return self.dumped_s or self.transfer.created_s
 
     @property
     def is_unfinished(self) -> bool:

@@ -163,6 +163,11 @@ class StackVolumes:
         """Note that ALL volumes that are loaded in place are complete, and that their copies have ended."""
         await self._change(cluster, stack, id, lambda now: replace(now, is_loaded=True) if now.may_load else now)
 
+    async def dumped(self, cluster: str, stack: str, id: str) -> None:
+        """Note that ALL dumps of the backup are written, so that its files may follow."""
+        now_s = self._clock.wall_s()
+        await self._change(cluster, stack, id, lambda now: replace(now, awaits_dumps=False, dumped_s=now_s))
+
     async def cancel(self, cluster: str, stack: str, id: str, error: str) -> None:
         """Have the transfer take its way back, if it is active. Raises RefusedError if it is too late for a restore."""
 

@@ -290,7 +290,7 @@ class StackTransferDriver:
             await self._scratch.retire(stored.transfer.cluster, stored.owner, name + HELPER)
 
     async def _drive_volume_transfer(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:
-        """Start the transfer that saves or fills the real volumes, and tell it when the loads in place are complete.
+        """Start the transfer that saves or fills the real volumes, and tell it when the dumps or loads are complete.
 
         The step has no job of its own, so this runs in each cycle until that transfer has ended.
         """
@@ -304,6 +304,8 @@ class StackTransferDriver:
         except RefusedError as error:
             work.refused[job_name(stored, step)] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
             return
+        if volume_transfer.awaits_dumps and steps.is_dumped(stored):
+            await self._volume_transfers.dumped(cluster, stack, stored.owner)
         if volume_transfer.may_load and steps.is_loaded(stored):
             await self._volume_transfers.loaded(cluster, stack, stored.owner)
 

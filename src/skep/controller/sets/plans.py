@@ -211,7 +211,8 @@ class StackTransferPlanner:
         spaces = await self.dump_spaces.measure(stack.cluster, dumps, is_dry_run=is_dry_run)
         measured = list(zip(dumps, spaces, strict=True))
         volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
-        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items)
+        overlaps = plans.may_overlap(volumes_plan.items, self.records.of(stack.name).last_good, volumes.repository)
+        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, overlaps=overlaps)
         stored = replace(stored, volume_bytes=volume_bytes, basis=observed.fingerprint)
         stored = replace(stored, mount_points=tuple(other_stacks.mount_points(stack).items()))
 

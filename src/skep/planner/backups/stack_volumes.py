@@ -243,6 +243,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         source_stack=request.source_stack,
         may_stop=request.may_stop,
         selected=request.selected,
+        awaits_dumps=request.awaits_dumps,
     )
 
 

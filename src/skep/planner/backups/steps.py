@@ -360,7 +360,13 @@ def _constrain(stored: StoredTransfer, facts: TransferFacts) -> Decision:
 
 
 def _wait(stored: StoredTransfer, facts: TransferFacts) -> Decision:
-    """WAIT: let the runs and jobs that use the volumes end. Then begin the stop, if the transfer has one."""
+    """WAIT: let the runs and jobs that use the volumes end. Then begin the stop, if the transfer has one.
+
+    This step precedes each freeze, stop and copy that counts. So it also waits for the dumps of the stack, whose rows
+    must find their files. Their backup limits that time, and cancels the transfer if a dump fails.
+    """
+    if stored.awaits_dumps:
+        return Wait("waiting for the dumps")
     observed = _observation(facts)
     will_stop = TransferStep.STOP in stored.steps
     if will_stop and (obstacle := safeguards.stop_obstacle(stored, observed)):

@@ -45,10 +45,9 @@ def why_slow(estimate_s: float) -> str:
 def recent_duration_s(earlier: Iterable[StoredTransfer], volumes: Iterable[str]) -> float:
     """The time of the fastest recent backup of these volumes, or 0. Unlike sizes, it reflects many small files."""
     wanted = (TransferKind.BACKUP, TransferState.SUCCEEDED, set(volumes))
-    transfers = (stored.transfer for stored in earlier)
-    backups = (transfer for transfer in transfers if (transfer.kind, transfer.state, {*transfer.volumes}) == wanted)
-    recent = sorted(backups, key=lambda backup: backup.created_s)[-COMPARED:]
-    return min((backup.ended_s - backup.created_s for backup in recent), default=0.0)
+    backups = (one for one in earlier if (one.transfer.kind, one.transfer.state, {*one.transfer.volumes}) == wanted)
+    recent = sorted(backups, key=lambda backup: backup.transfer.created_s)[-COMPARED:]
+    return min((backup.transfer.ended_s - backup.unhindered_s for backup in recent), default=0.0)
 
 
 def copy_duration_s(sizes: Mapping[str, int], last_good: StackTransfer | None, repository: str) -> float:
@@ -69,7 +68,7 @@ def has_had_its_time(
     if volume_transfer is None or volume_transfer.outcome or running.transfer.step is not StackStep.VOLUMES:
         return False
     files = volume_transfer.transfer
-    is_slow = files.kind is TransferKind.BACKUP and files.is_active and now_s - files.created_s >= PATIENCE_S
+    is_slow = files.kind is TransferKind.BACKUP and files.is_active and now_s - volume_transfer.unhindered_s >= PATIENCE_S
     return is_slow and (follows_failure or not running.transfer.is_by_hand)
 
 
@@ -83,6 +82,6 @@ def why_given_up(stored: StoredStackTransfer, volume_transfer: StoredTransfer, n
         return ""
     if has_failed and stored.saved_dumps:
         return f"the backup of the files failed: {files.error}"
-    if files.is_active and not volume_transfer.outcome and now_s - files.created_s >= PATIENCE_S:
+    if files.is_active and not volume_transfer.outcome and now_s - volume_transfer.unhindered_s >= PATIENCE_S:
         return f"the backup of the files took more than {duration_text(PATIENCE_S)}"
     return ""

@@ -80,13 +80,18 @@ def _backup(graph: Graph, begin: int, stored: StoredStackTransfer) -> None:
 
     The dumps come before the files, so that each row of a database finds the upload that it names. They reach the
     repository first, one by one, so that no wait or failure of the files can cost them.
+
+    If the volume transfer `awaits_dumps`, it starts at once, and keeps the first rule itself. `steps.py` then keeps the
+    second: it takes no outcome of the files until the dumps are saved.
     """
     parts = stored.transfer.parts
     dumps = {graph.add(StackStep.DUMP, [begin], part): part for part in parts if part.service}
     last_save = begin
     for dumped, part in dumps.items():
         last_save = graph.add(StackStep.SAVE, [last_save, dumped], part)
-    if any(not item.is_dump for item in stored.items_by_volume.values()):
+    if stored.has_files_beside_dumps:
+        graph.add(StackStep.VOLUMES, [begin])
+    elif any(not item.is_dump for item in stored.items_by_volume.values()):
         graph.add_last(StackStep.VOLUMES)
     if not stored.transfer.dumps_only:
         graph.add_last(StackStep.SEAL, parts[0])

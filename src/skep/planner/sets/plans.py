@@ -5,6 +5,7 @@ and its nodes. A *member* is a volume that belongs to the stack's sets. `control
 functions, and measures and lists in between.
 """
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -50,6 +51,9 @@ HEADROOM = 1.25
 
 A dump grows, a load writes a journal, and the live services write on.
 """
+
+SMALL_DUMPS_BYTES = 100 * 10**6
+"""Dumps up to this size share the time with the files. They reach the repository in seconds, even on a slow link."""
 
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
@@ -108,9 +112,17 @@ def volumes_request(
 
 
 def with_parts_and_steps(
-    stored: StoredStackTransfer, stack: CoveredStack, items: Sequence[TransferItem], backup: BackupSet | None = None
+    stored: StoredStackTransfer,
+    stack: CoveredStack,
+    items: Sequence[TransferItem],
+    backup: BackupSet | None = None,
+    *,
+    overlaps: bool = False,
 ) -> StoredStackTransfer:
-    """Complete a transfer from items that have their nodes. `backup` is the set that a restore or drill reads."""
+    """Complete a transfer from items that have their nodes. `backup` is the set that a restore or drill reads.
+
+    overlaps: a backup begins with its files beside its dumps.
+    """
     loaders = _loaders(stack)
     sizes = {part.volume: part.size_bytes for part in backup.parts} if backup else {}
     recipes = {part.volume: part.recipe for part in backup.parts} if backup else _recipes(stack)
@@ -135,7 +147,7 @@ def with_parts_and_steps(
         else item
         for number, item in enumerate(items)
     ]
-    volumes = volumes_request(stored, stack, items)
+    volumes = replace(volumes_request(stored, stack, items), awaits_dumps=overlaps)
     size = sum(part.size_bytes or 0 for part in parts) if backup else None
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
     has_builds = _has_builds(transfer, stack, backup)
@@ -182,6 +194,22 @@ def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
         )
         for member in observed.members_to_save
     ]
+
+
+def may_overlap(items: Sequence[TransferItem], last_good: StackTransfer | None, repository: str) -> bool:
+    """Whether a backup may begin with its files beside its dumps, which the last set must show to be small.
+
+    Files would take the bandwidth from a large dump, and change more while it is written. No stop is planned before
+    the dumps are safe.
+    """
+    dumps = [item.volume for item in items if item.is_dump]
+    files = [item for item in items if not item.is_dump]
+    if not (dumps and files) or any(item.is_stopped for item in files):
+        return False
+    if last_good is None or last_good.repository != repository:
+        return False
+    sizes = {part.volume: part.size_bytes or 0 for part in last_good.parts if part.service}
+    return sum(sizes.get(volume, math.inf) for volume in dumps) <= SMALL_DUMPS_BYTES
 
 
 def _outsiders(stack: CoveredStack) -> Iterator[str]:

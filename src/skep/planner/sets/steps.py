@@ -107,7 +107,7 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
     if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     waits = []
-    for step in stored.running:
+    for step in _deciding_steps(stored):
         decision = _decide_step(stored, step, facts)
         if isinstance(decision, Wait) and facts.idle_s >= decision.limit_s:
             error = f"gave up after {duration_text(decision.limit_s)}: {decision.why}"
@@ -159,6 +159,13 @@ def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTran
     return decide(stored, step, facts)
 
 
+def _deciding_steps(stored: StoredStackTransfer) -> list[StoredStep]:
+    """The running steps whose news count. Files beside unsaved dumps wait, since their failure would cost those."""
+    if stored.has_files_beside_dumps and stored.has_left(StackStep.SAVE):
+        return [step for step in stored.running if step.kind is not StackStep.VOLUMES]
+    return stored.running
+
+
 # --- From step to step
 
 
@@ -187,9 +194,10 @@ def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFac
             stored = _with_step(stored, replace(step, state="started"))
             if step.kind is StackStep.CLEAN:
                 stored = _with_result(stored, facts.now_s)
-    if not (stored.running and stored.transfer.is_active):
+    shown = next(iter(_deciding_steps(stored)), None)
+    if shown is None or not stored.transfer.is_active:
         return stored
-    return _with(stored, step=stored.running[0].kind, message=describe_step(stored, stored.running[0]))
+    return _with(stored, step=shown.kind, message=describe_step(stored, shown))
 
 
 def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> bool:
@@ -460,6 +468,11 @@ def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTr
     return _with(replace(stored, volumes=stored.volumes.with_items(items.values())), parts=tuple(parts.values()))
 
 
+def is_dumped(stored: StoredStackTransfer) -> bool:
+    """Whether all dumps of a backup are written to their scratch volumes."""
+    return all(step.state == "done" for step in stored.steps if step.kind is StackStep.DUMP)
+
+
 def is_loaded(stored: StoredStackTransfer) -> bool:
     """Whether all copies have their dumps, and have stopped cleanly."""
     return not stored.outcome and not stored.has_left(StackStep.FINISH)
@@ -570,9 +583,13 @@ def _after_failure(
     """Repeat a step whose job has failed for a reason that can be fixed. Otherwise fail the transfer."""
     cause = failure.cause
     retry = replace(step, state="waiting", tries=step.tries + 1)
-    has_written = bool(stored.saved_dumps) or stored.has_begun(StackStep.INIT, StackStep.VOLUMES)
+    follows_files = stored.has_begun(StackStep.VOLUMES) and not stored.has_files_beside_dumps
+    has_written = bool(stored.saved_dumps) or stored.has_begun(StackStep.INIT) or follows_files
     is_first_write = step.kind is StackStep.SAVE and not has_written
     if cause is Cause.NO_REPOSITORY and is_first_write:
+        if facts.volume_transfer and facts.volume_transfer.transfer.is_active:
+            # That transfer creates the repository too, and INIT would wait until it has copied all files.
+            return _with_step(stored, replace(retry, retry_s=facts.now_s + RETRY_S))
         # The first backup creates the repository. A later step does not, since the earlier parts would be missing.
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)
         return _with_step(replace(stored, steps=(*stored.steps, init)), replace(retry, after=(init.number,)))
