@@ -36,7 +36,7 @@ from bench.lab import MeasurementError, ask, run, timed, until
 from bench.move import IMAGE, Node, node_of
 from bench.table import Row, told
 
-RATIO_MAX = 4.0
+RATIO_MAX = 3.0
 REST_S = 1.0
 ROWS = 1000
 FILES = 10

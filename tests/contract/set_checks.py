@@ -68,6 +68,22 @@ async def a_set_counts_only_while_it_is_sealed_and_whole(bed: Bed) -> None:
     assert [found.missing for found in await sets(bed, ListSnapshots())] == [(volume,)]
 
 
+async def a_seal_tells_the_id_of_its_own_repository(bed: Bed) -> None:
+    async def id_after(action: Seal | ListSets) -> str:
+        await bed.jobs.create(order := bed.order(action))
+        state = await bed.until(order, lambda state: state.outcome)
+        await bed.jobs.remove(order)
+        return state.repository_id
+
+    backup = await unsealed(bed, await new_volume(bed))
+    first = await id_after(Seal(backup))
+    bed.empty()
+    await new_volume(bed)
+    second = await id_after(Seal(backup))
+    assert second == await id_after(ListSets())
+    assert first not in ("", second)
+
+
 async def a_set_is_read_without_a_write_and_no_dump_as_files(bed: Bed) -> None:
     volume, scratch = await new_volume(bed), name()
     backup = await unsealed(bed, volume)
@@ -106,6 +122,7 @@ async def a_local_copy_replaces_a_volume_only_with_data(bed: Bed) -> None:
 
 SET_CHECKS = (
     a_set_counts_only_while_it_is_sealed_and_whole,
+    a_seal_tells_the_id_of_its_own_repository,
     a_set_is_read_without_a_write_and_no_dump_as_files,
     a_restore_without_the_cache_finds_missing_packs,
     a_local_copy_replaces_a_volume_only_with_data,

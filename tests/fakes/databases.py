@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from skep.model.logs import LogLine
 from skep.model.restic import HELPER_LABEL
-from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FOLDER, FULL_CODE
+from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FOLDER, FULL_CODE, NO_ROOM_CODE
 from tests.fakes.restic import TICK_S, Content, FakeRestic, writers
 
 if TYPE_CHECKING:
@@ -43,6 +43,7 @@ class FakeDatabases:
         self.calls: list[tuple[str, str]] = []
         self.images: dict[str, str] = {}
         self._loaded: set[tuple[str, str]] = set()
+        self._opened: set[tuple[str, str]] = set()
 
     def start(
         self, id: str, host: "Host", container: Any, state: Callable[[], str], end: Callable[[int], None]
@@ -83,9 +84,9 @@ class FakeDatabases:
         scratch = next((mount["Source"] for mount in container["Mounts"] if mount["Target"] == FOLDER), "")
         if role in ("open", "check", "empty"):
             yield
-            if role == "empty":
-                self.restic.put(host, scratch, Content())
-            return EMPTY_CODE if role == "check" and not self._content(host, scratch).size_bytes else 0
+            return self._open(host, container, scratch, log) if role == "open" else self._chore(role, host, scratch)
+        while role == "dump" and (host.name, scratch) not in self._opened:
+            yield
         variables = dict(entry.partition("=")[::2] for entry in container["Env"])
         name = variables["SKEP_HOST"]
         self.commands[role] = variables["SKEP_COMMAND"]
@@ -110,6 +111,22 @@ class FakeDatabases:
         if not code and "finish_load" in variables["SKEP_COMMAND"]:  # only skep's own recipes have this function
             log += self._report(role, content)
         return code
+
+    def _chore(self, role: str, host: "Host", volume: str) -> int:
+        if role == "empty":
+            self.restic.put(host, volume, Content())
+        return EMPTY_CODE if role == "check" and not self._content(host, volume).size_bytes else 0
+
+    def _open(self, host: "Host", container: Any, scratch: str, log: list[LogLine]) -> int:
+        if words := container["Args"][2:]:
+            needed, folder = words
+            [measured] = [mount["Source"] for mount in container["Mounts"] if mount["Target"] == folder]
+            free = self.restic.free_bytes[host.name]
+            log.append(LogLine(0, False, f"{free} {self._content(host, measured).size_bytes}"))
+            if free < int(needed):
+                return NO_ROOM_CODE
+        self._opened.add((host.name, scratch))
+        return 0
 
     def _report(self, role: str, content: Content) -> list[LogLine]:
         """The last lines of a recipe. It finds all rows in one table of the database `shop`."""

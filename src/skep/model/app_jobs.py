@@ -32,6 +32,7 @@ class AppOrder:
     copy: for `load` and `verify`, the name of the copy. Its network has that name too.
     volumes: for a copy, pairs of a service's volume and the one to mount instead. They are equal for a load in place.
     recipe: that of the dump which is written or loaded. Empty for the dump of a user's command.
+    measured: the database's volume, if a dump measures it. The dump then begins only if `room_bytes` are free.
     """
 
     name: str
@@ -46,6 +47,8 @@ class AppOrder:
     copy: str = ""
     volumes: tuple[tuple[str, str], ...] = ()
     recipe: str = ""
+    measured: str = ""
+    room_bytes: int = 0
 
 
 def scratch_name(owner: str, suffix: str) -> str:

@@ -330,10 +330,12 @@ class Done:
     """The success of an action that has no snapshot or listing as its result.
 
     Only skep's own dumps and loads have `warnings`, and a load has the `contents` that it has found.
+    `volume_bytes` is the size of a database's volume, if its dump has measured that.
     """
 
     warnings: tuple[str, ...] = ()
     contents: Contents | None = None
+    volume_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -327,6 +327,7 @@ class StoredStackTransfer:
         the ID that users see, it never comes again.
     volumes: the request for the transfer of the real volumes. It has an item for each part, in their order.
     volume_bytes: in a backup, the sizes of the volumes whose dumps it takes.
+    room_bytes: by node ID, the free space that a backup's dumps must find. Set only if its plan has not measured that.
     mount_points: where the stack mounts each volume, for a backup's seal.
     basis: the `StackObservation.fingerprint` for which a backup was planned.
     revision, images: those that ran at the wall time `begun_s`.
@@ -347,6 +348,7 @@ class StoredStackTransfer:
     images: tuple[tuple[str, str], ...] = ()
     outcome: TransferState | None = None
     why_dumps_only: str = ""
+    room_bytes: tuple[tuple[str, int], ...] = ()
 
     @property
     def is_unfinished(self) -> bool:

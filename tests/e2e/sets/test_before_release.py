@@ -7,6 +7,7 @@ import pytest
 from tests.e2e.machine import docker
 from tests.e2e.sets.conftest import POSTGRES, Swarm
 from tests.e2e.stacks.test_stacks import WAIT, service
+from tests.e2e.waiting import eventually
 
 pytestmark = pytest.mark.docker
 
@@ -66,3 +67,30 @@ def test_the_dump_from_before_a_release_restores_only_the_database(swarm: Swarm)
     assert swarm.exec("blog_web", "ls", "/uploads").strip() == "newer"
     assert swarm.exec("blog_web", "hostname") == container
     assert swarm.remains() == []
+
+
+@pytest.mark.slow
+def test_a_routine_backup_measures_in_its_own_jobs_and_restores(swarm: Swarm) -> None:
+    stack, skep = swarm.recipe("wiki"), swarm.skep
+    stack.objects["x-skep"]["backup"] |= {"before_release": "auto", "while": "running"}
+    stack.objects["volumes"]["uploads"] = {}
+    stack.services["web"] = service("sleep 3600") | {"volumes": ["uploads:/uploads"], "init": True}
+    stack.deploy()
+    swarm.sql("wiki", "create table orders as select 1 as id, 'old' as note")
+    skep.run("stack", "backup", "wiki", *WAIT)
+    swarm.sql("wiki", "update orders set note = 'fragile'")
+    swarm.exec("wiki_web", "cp", "/etc/hostname", "/uploads/photo")
+    for socket in swarm.sockets():
+        docker(socket, "tag", POSTGRES, "skep/migrate:2")
+    migration = service(MIGRATE, mode="replicated-job", restart_policy={"condition": "none"})
+    stack.services["migrate"] = migration | {"image": "skep/migrate:2", "secrets": ["db-password"]}
+    stack.deploy()
+    eventually(swarm.remains, [])
+    manifest = swarm.repository.restic("shop", "--no-lock", "dump", "--path=/sets/wiki", "latest", "/sets/wiki")
+    assert "skep.reason=release" in manifest
+    assert re.search(r"volume_bytes=\d{8}", manifest), manifest
+
+    swarm.exec("wiki_web", "rm", "/uploads/photo")
+    skep.run("stack", "restore", "wiki", "--yes", *WAIT)
+    assert swarm.sql("wiki", "select * from orders").strip() == "1|fragile"
+    assert swarm.exec("wiki_web", "ls", "/uploads").strip() == "photo"

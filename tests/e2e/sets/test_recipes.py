@@ -148,6 +148,7 @@ class Lab:
 
 @pytest.fixture
 def lab(host_engine: HostEngine, tmp_path: Path) -> Iterator[Lab]:
+    tmp_path.chmod(0o777)  # as the helper job of a dump does
     lab = Lab(host_engine, tmp_path)
     yield lab
     host_engine.docker("rm", "--force", "--volumes", *lab.started)

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT, CUT_CODE, EMPTY_CODE, LINK_CODE
+from skep.model.logs import LogLine
+from skep.planner.sets.app_outcomes import measurement
+from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT, CUT_CODE, EMPTY_CODE, LINK_CODE, NO_ROOM_CODE
 
 Run = Callable[..., tuple[int, str]]
 
@@ -15,6 +17,7 @@ Run = Callable[..., tuple[int, str]]
 @pytest.fixture(params=["dash", "busybox sh", "bash --posix"])
 def run(request: pytest.FixtureRequest, tmp_path: Path) -> Run:
     """Returns the exit code and the log, without the reports of progress."""
+    assert chore("open", tmp_path) == 0
 
     def run(role: str, command: str, *secrets: Path) -> tuple[int, str]:
         words = [*request.param.split(), "-c", COMMAND_SCRIPT, "skep", role, tmp_path, *secrets]
@@ -53,6 +56,24 @@ def test_errors_are_the_last_lines_without_secrets(run: Run, tmp_path: Path) -> 
     (settings := tmp_path / "settings").write_text("\npassword=hunter22\n")
     command = "exec >&2; seq 9; echo 'a s3*[cret s3*[cret b'; printf 'c hunter22'; exit 2"
     assert run("verify", command, plain, tmp_path / "missing", settings) == (2, "7\n8\n9\na [hidden] b\nc [hidden]\n")
+
+
+@pytest.mark.parametrize(("needed_bytes", "code", "mode"), [(1, 0, 0o777), (2**60, NO_ROOM_CODE, 0o700)])
+def test_a_dumps_folder_opens_only_with_room(tmp_path: Path, needed_bytes: int, code: int, mode: int) -> None:
+    (scratch := tmp_path / "scratch").mkdir(0o700)
+    (tmp_path / "table").write_bytes(os.urandom(100_000))
+    words = ["busybox", "sh", "-c", CHORE_SCRIPT, "skep", "open", scratch, str(needed_bytes), tmp_path]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert (done.returncode, scratch.stat().st_mode & 0o777) == (code, mode)
+    space = measurement([LogLine(0, False, line) for line in done.stdout.splitlines()])
+    assert space is not None
+    assert 100_000 <= space.size_bytes < 200_000 < space.free_bytes
+
+
+def test_a_dump_waits_for_its_helper_even_if_it_could_write(tmp_path: Path) -> None:
+    script = f"sleep() {{ exit 42; }}; {COMMAND_SCRIPT}"
+    assert subprocess.run(["dash", "-c", script, "skep", "dump", tmp_path], check=False).returncode == 42
+    assert not (tmp_path / "dump").exists()
 
 
 def test_a_loaded_volume_must_hold_all_its_data(tmp_path: Path) -> None:

@@ -65,6 +65,7 @@ async def test_only_the_next_start_takes_a_fresh_plans_measurement(app: Applicat
 @with_application
 async def test_a_stored_backup_whose_steps_follow_each_other_finishes(app: Application) -> None:
     def as_of_0_4_0(stored: StoredStackTransfer) -> StoredStackTransfer:
+        stored = replace(stored, volumes=replace(stored.volumes, awaits_dumps=False))
         return replace(stored, steps=tuple(replace(step, after=tuple(range(step.number))) for step in stored.steps))
 
     await opened(app)
@@ -96,6 +97,6 @@ async def test_a_finished_dump_keeps_its_name_and_wants_no_task(app: Application
     await opened(app)
     backup = await app.start(BACKUP)
     await app.reach("seal")
-    dump = app.swarm.services.named(f"skep-dump-{backup.set_id}-1")
-    assert dump.spec["Mode"] == {"Replicated": {"Replicas": 0}}
+    for job in (f"dump-{backup.set_id}-1", f"dump-{backup.set_id}-1-vol", f"save-{backup.set_id}-2"):
+        assert app.swarm.services.named(f"skep-{job}").spec["Mode"] == {"Replicated": {"Replicas": 0}}
     assert ((await app.result()).state, app.leftovers()) == ("succeeded", [])

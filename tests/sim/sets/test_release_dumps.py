@@ -19,6 +19,7 @@ async def opened(app: Application, files: str) -> None:
 
 def add_photos(app: Application) -> None:
     app.restic.write(app.home(UPLOADS).host, UPLOADS, "photos", size_bytes=100 * 10**9)
+    app.restic.delays_s[UPLOADS] = 1000
 
 
 async def fail_release(app: Application, service: str) -> None:

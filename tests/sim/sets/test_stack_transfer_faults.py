@@ -1,7 +1,7 @@
 """Each fault at each step of a stack's backup, restore and drill. `application.py` watches the data all the time.
 
 A rescue restores after the loss of the database's node, and a rebuild after that of the Swarm. Both load in place.
-A live backup stops nothing, and saves its dump beside the files.
+A live backup stops nothing. A routine one follows an earlier set, is scheduled, and freezes its files beside its dump.
 """
 
 from collections.abc import Awaitable, Callable
@@ -33,6 +33,7 @@ pytestmark = pytest.mark.slow
 STEPS = {
     "backup": "queued dump save init volumes :first-backup :stop :backup :start seal clean",
     "live": "save :backup",
+    "routine": "dump :wait save :staged-backup seal",
     "drill": "queued fetch load verify finish clean",
     "restore": (
         "queued fetch load verify finish volumes :read :first-save :stop :save :read-back :restore :pin :start clean"
@@ -51,7 +52,7 @@ class Trial:
 
     def __init__(self, app: Application, case: str, source: Machine, target: Machine, **fields: Any) -> None:
         self.app, self.case, self.source, self.target, self.fields = app, case, source, target, fields
-        self.kind = {"backup": BACKUP, "live": BACKUP, "drill": DRILL}.get(case, RESTORE)
+        self.kind = {"backup": BACKUP, "live": BACKUP, "routine": BACKUP, "drill": DRILL}.get(case, RESTORE)
 
     async def reach(self, step: str) -> None:
         if step != "queued":
@@ -91,6 +92,9 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
     async def main(app: Application) -> None:
         if case == "live":
             app.policy["while"] = "running"
+        elif case == "routine":
+            app.policy["while"] = "frozen"
+            app.sim.node_endpoints["managers"] = "ssh://{hostname}"
         await (app.inherit(inherited) if inherited else app.open())
         await app.let_machines_stay_dead()
         source, target = app.sim.world.group("workers") if inherited else (app.home(UPLOADS), app.home(DATA))
@@ -99,6 +103,8 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
             fields = {"fill": ((DATA, target.host.node_id), (UPLOADS, source.host.node_id))}
         elif case not in ("backup", "live"):
             await app.back_up_and_go_on()
+        if case == "routine":
+            fields = {"due_s": app.sim.clock.wall_s()}
         if case == "rescue":
             app.sim.world.stop(target)
             await app.sim.clock.sleep(30)
@@ -121,6 +127,7 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
         ),
         *((case, step, "target is cut off") for case, step in PLACES if step in ("dump", "load", "finish")),
         ("backup", "save", "cut"),
+        ("routine", "save", "cut"),
         ("drill", "fetch", "cut"),
         ("rebuild", "fetch", "cut"),
     ],
@@ -136,9 +143,10 @@ def test_a_fault_loses_no_row_and_the_services_return(case: str, step: str, faul
 
 
 @pytest.mark.parametrize("acts", range(2, 40, 7))
-@pytest.mark.parametrize("case", ["backup", "rebuild"])
+@pytest.mark.parametrize("case", ["backup", "routine", "rebuild"])
 def test_a_crash_beside_any_act_only_delays_a_transfer(case: str, acts: int) -> None:
     async def test(trial: Trial) -> None:
+        trial.app.databases.calls.clear()
         trial.app.life.gate.crash_in(acts, after=acts % 2 == 1)
         await trial.app.life.gate.dead.wait()
         await trial.app.restart()
@@ -159,7 +167,7 @@ def test_a_cancelled_transfer_takes_its_way_back(case: str, step: str) -> None:
         else:
             await app.core.sets.cancel("shop", "bob")
         assert (await trial.check_end()).state == ("succeeded" if is_late else "cancelled")
-        assert trial.kind is not BACKUP or len(app.sealed()) == is_late
+        assert trial.kind is not BACKUP or len(app.sealed()) == is_late + (case == "routine")
 
     run_trial(case, test)
 

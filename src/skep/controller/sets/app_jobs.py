@@ -5,9 +5,9 @@ are skep's own, of `planner/sets/recipes.py`. `dump` connects to the live servic
 `load` and `verify` connect to a *copy*: a second instance of the service on an isolated network. Each of the four is a
 Swarm service with one task that is never restarted, described by an `AppOrder`.
 
-Two of them need a *helper job* of skep's own image. One makes the dump's volume writable for any user. The other checks
-that a loaded copy has left its data in its volume. `planner/sets/app_requests.py` builds all these services, and
-`planner/sets/app_outcomes.py` judges how they end.
+Two of them need a *helper job* of skep's own image. One makes the dump's volume writable for any user, and first checks
+its space if the plan has not. The other checks that a loaded copy has left its data in its volume.
+`planner/sets/app_requests.py` builds all these services, and `planner/sets/app_outcomes.py` judges how they end.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,7 +26,7 @@ from skep.model.app_jobs import OWNER_LABEL, AppOrder, AppRole
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.logs import LogLine
-from skep.model.restic import Done, JobFailure, JobState
+from skep.model.restic import Done, JobFailure, JobState, Space
 from skep.model.runs import Job, JobPart, Verdict
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
@@ -92,7 +92,8 @@ class AppJobs:
             async with self._jobs.manager(order.cluster) as manager:
                 body = await self._service_spec(manager, order, original)
             if order.role is AppRole.DUMP:
-                await self._create_helper(order, "open", order.dump)
+                arguments = [str(order.room_bytes), app_requests.MEASURED] if order.measured else []
+                await self._create_helper(order, "open", order.dump, arguments)
             await self._driver(order).create(Job(order.cluster, body, login=self._logins.for_image(image_of(body))))
 
     async def observe(self, order: AppOrder) -> JobState | None:
@@ -118,6 +119,8 @@ class AppJobs:
         if order.role is AppRole.DUMP:
             # The dump waits until its helper has made the volume writable, so the helper's failure is the dump's.
             for helper in await self._driver(order, HELPER).observe() or ():
+                if helper.end and helper.end.exit_code == app_requests.NO_ROOM_CODE:
+                    return JobState(app_outcomes.no_room(order, helper.node_name, await self._measurement(order)))
                 if helper.end and helper.end != SUCCESS:
                     return JobState(app_outcomes.failure(order, helper.node_name, helper.end))
         return await self._progress(order, part)
@@ -210,7 +213,9 @@ class AppJobs:
         async with self._jobs.manager(order.cluster) as manager:
             image = await self._image.reference(order.cluster, manager, is_urgent=True)
         labels = self._labels(order, HELPER)
-        body = app_requests.chore_service(chore, order.name + HELPER, order.node, volume, image, labels, arguments)
+        body = app_requests.chore_service(
+            chore, order.name + HELPER, order.node, volume, image, labels, arguments, measured=order.measured
+        )
         await self._driver(order, HELPER).create(Job(order.cluster, body))
 
     def _labels(self, order: AppOrder, suffix: str = "") -> Mapping[str, str]:
@@ -289,7 +294,18 @@ class AppJobs:
         return app_outcomes.stall(order, state, now_s - watch.since_s)
 
     async def _success(self, order: AppOrder, part: JobPart) -> Done:
-        """The result of a command that has exited with code 0. A recipe leaves its warnings and report in its log."""
+        """The result of a command that has exited with code 0."""
+        report = await self._report(order, part)
+        space = await self._measurement(order) if order.measured else None
+        return replace(report, volume_bytes=space.size_bytes) if space else report
+
+    async def _measurement(self, order: AppOrder) -> Space | None:
+        """The measurement of a dump's helper job, or None if its log cannot be read."""
+        helpers = await self._driver(order, HELPER).observe()
+        return app_outcomes.measurement(await self._read_log(order, helpers[0])) if helpers else None
+
+    async def _report(self, order: AppOrder, part: JobPart) -> Done:
+        """The warnings and the report that a recipe leaves in its log."""
         with suppress(RejectedError):  # the service is no longer declared
             original = await self._original_service(order)
             if original.has_report:

@@ -203,6 +203,7 @@ class StackTransferDriver:
 
         This does not await, so they are still true when `_decide` stores its decision.
         """
+        record = self._records.of(stored.transfer.stack)
         return replace(
             facts,
             now_s=self._clock.wall_s(),
@@ -210,7 +211,8 @@ class StackTransferDriver:
             volume_transfer=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
             other_stack_transfers=[other for other in self._records.unfinished() if other.owner != stored.owner],
             is_pruning=self._restic_jobs.is_pruning(stored.transfer.repository),
-            last_dumps=last_dumps(self._records.of(stored.transfer.stack)),
+            last_dumps=last_dumps(record),
+            last_good=record.last_good,
             all_volume_transfers=self._volume_transfers.records.unfinished(),
         )
 

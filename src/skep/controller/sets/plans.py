@@ -32,6 +32,7 @@ from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sets import choice, dumps_only, other_stacks, plans, selection
 from skep.planner.sets.observation import StackObservation
+from skep.planner.sets.reports import MAY_FILL_DISK
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.volumes.sites import site_of
 from skep.store.documents import SpecDocument
@@ -207,22 +208,37 @@ class StackTransferPlanner:
         volumes = plans.volumes_request(stored, stack, plans.items_to_back_up(observed))
         volumes_plan, why = await self._plan_volumes(stored.request, volumes)
         stored = replace(stored, why_dumps_only=why, transfer=replace(stored.transfer, dumps_only=bool(why)))
-        dumps = [item for item in volumes_plan.items if item.is_dump]
-        spaces = await self.dump_spaces.measure(stack.cluster, dumps, is_dry_run=is_dry_run)
-        measured = list(zip(dumps, spaces, strict=True))
-        volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
         overlaps = plans.may_overlap(volumes_plan.items, self.records.of(stack.name).last_good, volumes.repository)
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, overlaps=overlaps)
-        stored = replace(stored, volume_bytes=volume_bytes, basis=observed.fingerprint)
+        stored = replace(stored, basis=observed.fingerprint, volume_bytes=(), room_bytes=())
         stored = replace(stored, mount_points=tuple(other_stacks.mount_points(stack).items()))
-
-        free_by_node = {item.home_id: plans.free_bytes(space) for item, space in measured}
-        dump_bytes = plans.dump_bytes(stored, self.records.document(stack.name).last_good)
-        shortages, notes = plans.check_space(stored, dump_bytes, free_by_node)
-        losses = [f"the dump may fill its database's disk: {shortage}" for shortage in shortages]
+        stored, shortages, notes = await self._check_dump_space(stored, is_dry_run=is_dry_run)
+        losses = [f"{MAY_FILL_DISK}: {shortage}" for shortage in shortages]
         return stored, plans.plan_view(
             stored, volumes_plan.view, [*plans.backup_notes(observed), *as_notes(notes)], losses
         )
+
+    async def _check_dump_space(
+        self, stored: StoredStackTransfer, *, is_dry_run: bool
+    ) -> tuple[StoredStackTransfer, list[str], list[str]]:
+        """Measure the volumes and disks of a backup's databases. Also returns the shortages, and notes.
+
+        No user reads the plan of a schedule or a release. If the last set tells the sizes of its dumps, their helper
+        jobs measure instead.
+        """
+        transfer = stored.transfer
+        last_good = self.records.document(transfer.stack).last_good
+        last_sizes = plans.dump_bytes(stored, last_good)
+        if not transfer.is_by_hand and all(last_sizes.values()):
+            return replace(stored, room_bytes=tuple(plans.room_bytes(stored, last_sizes).items())), [], []
+        dumps = [item for item in stored.items_by_volume.values() if item.is_dump]
+        spaces = await self.dump_spaces.measure(transfer.cluster, dumps, is_dry_run=is_dry_run)
+        measured = list(zip(dumps, spaces, strict=True))
+        volume_bytes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
+        stored = replace(stored, volume_bytes=volume_bytes)
+        free_by_node = {item.home_id: plans.free_bytes(space) for item, space in measured}
+        shortages, notes = plans.check_space(stored, plans.dump_bytes(stored, last_good), free_by_node)
+        return stored, shortages, notes
 
     async def _plan_volumes(
         self, request: StackTransferRequest, volumes: StackVolumesRequest
@@ -258,10 +274,12 @@ class StackTransferPlanner:
         earlier = self.volumes.records.of_stack(cluster, request.stack)
         if why := dumps_only.why_slow(dumps_only.recent_duration_s(earlier, files)):
             return why  # even measuring them may take long
+        last_good = self.records.of(request.stack).last_good
+        if dumps_only.were_quick(files, last_good, plan.view.repository):
+            return ""
         jobs = (self.jobs.measure(cluster, item.home_id, item.volume, is_expected=True) for item in files.values())
         measured = zip(files, await asyncio.gather(*jobs), strict=True)
         sizes = {volume: space.size_bytes for volume, space in measured if isinstance(space, Space)}
-        last_good = self.records.of(request.stack).last_good
         return dumps_only.why_slow(dumps_only.copy_duration_s(sizes, last_good, plan.view.repository))
 
     async def _choose_set(

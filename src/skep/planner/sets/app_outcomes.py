@@ -1,16 +1,18 @@
 """Judges the jobs of `app_requests.py`: turns a bad exit, or too long a silence, into a failure with a message."""
 
+import re
 from collections.abc import Sequence
 
 from skep.model.app_jobs import AppOrder, AppRole
 from skep.model.durations import duration_text
 from skep.model.engine import KILLED_CODE
 from skep.model.logs import LogLine
-from skep.model.restic import Cause, JobFailure, JobState
+from skep.model.restic import Cause, JobFailure, JobState, Space
 from skep.model.runs import JobPart, RunFailure, Verdict
 from skep.model.swarm_errors import is_missing_volume, is_out_of_space
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
 from skep.planner.sets.recipes import BY_HAND
+from skep.planner.sets.reports import MAY_FILL_DISK, space_text
 
 START_S = 900.0
 """The longest wait for a start, with the pull of the image and a copy's first health check that passes."""
@@ -20,6 +22,8 @@ SILENCE_S = {AppRole.DUMP: 3600.0, AppRole.LOAD: 6 * 3600.0, AppRole.VERIFY: 360
 
 LINE_MAX = 300
 """The characters that a message shows of each error line."""
+
+_MEASUREMENT = re.compile(r"(?P<free>\d+) (?P<size>\d+)")
 
 _CAUSES = {
     RunFailure.NOT_STARTED: Cause.NOT_STARTED,
@@ -41,6 +45,21 @@ def shortened(line: str) -> str:
 def done_bytes(log: Sequence[LogLine]) -> int:
     """The bytes of the dump that a command has written or read. Its script prints that number on stdout."""
     return max((int(line.text) for line in log if not line.stderr and line.text.isdecimal()), default=0)
+
+
+def measurement(log: Sequence[LogLine]) -> Space | None:
+    """The result in the log of a dump's helper job, or None if the log lacks it."""
+    for line in log:
+        if found := _MEASUREMENT.fullmatch(line.text):
+            return Space(exists=True, is_empty=False, size_bytes=int(found["size"]), free_bytes=int(found["free"]))
+    return None
+
+
+def no_room(order: AppOrder, node: str, space: Space | None) -> JobFailure:
+    """The failure of a dump whose helper job has found too little free space."""
+    shortage = space_text(order.room_bytes, node, space.free_bytes if space else None)
+    way = f"To go ahead, run `skep stack backup {order.stack} --yes`"
+    return JobFailure(Cause.DISK_FULL, f"{MAY_FILL_DISK}: {shortage}. {way}")
 
 
 def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()) -> JobFailure:

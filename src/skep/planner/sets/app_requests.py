@@ -26,11 +26,18 @@ from skep.planner.sets import recipes
 FOLDER = "/skep-scratch"
 """Where a command or helper job mounts the volume that it works on."""
 
+MEASURED = "/skep-measured"
+"""Where the helper job of a dump mounts the database's volume, to measure it."""
+
+MEASURE_S = 45
+"""The time limit of that measurement. The dump does not need its result."""
+
 # Exit codes of the scripts, far from those of programs and signals.
 FULL_CODE = 228  # the disk is full
 EMPTY_CODE = 229  # a dump, or a loaded volume, is empty
 CUT_CODE = 230  # the dump to load is truncated or missing
 LINK_CODE = 231  # a loaded volume links to data in another mount
+NO_ROOM_CODE = 232  # a dump might fill the disk
 
 ERROR_LINES = 5
 """How many of a command's last error lines are kept."""
@@ -58,6 +65,7 @@ COMMAND_SCRIPT = f"""
 role=$1 folder=$2; shift 2
 size() {{ set -- $(ls -ln "$folder/dump"); echo "$5"; }}
 fail() {{ [ "$(stat -f -c %a "$folder" 2>/dev/null)" -lt 256 ] 2>/dev/null && exit {FULL_CODE}; exit $1; }}
+is_open() {{ case $(ls -ldn "$folder") in d???????w*) ;; *) return 1;; esac; }}
 hide() {{
     while IFS= read -r line || [ -n "$line" ]; do
         for file; do
@@ -72,10 +80,11 @@ hide() {{
         printf '%s\\n' "$line"
     done
 }}
+trap 'exit 143' TERM INT
 exec 3</dev/null 4>/dev/null 6>&1
 case $role in
 dump)
-    until [ -w "$folder" ]; do sleep 0.2 2>/dev/null || sleep 1; done
+    until is_open; do sleep 0.1 2>/dev/null || sleep 1; done
     true >"$folder/dump" || fail 1
     exec 4>>"$folder/dump";;
 load)
@@ -86,7 +95,6 @@ while sleep 2 >/dev/null && kill -0 $$; do
     if [ $role = dump ]; then size; else read -r _ position </proc/$$/fdinfo/3; echo "$position"; fi
 done 2>/dev/null &
 progress=$!
-trap 'exit 143' TERM INT
 (
     code=$({{
         {{ sh -c 'eval "$SKEP_COMMAND"' <&3 2>&1 >&4 3<&- 4>&- 5>&-; echo $? >&5; }} |
@@ -106,6 +114,8 @@ size >"$folder/size" || fail 1
 Its log has the bytes done on stdout, and the command's last errors on stderr. A dump's size is written beside it, so
 that a load notices a truncated one. After the role and the folder, its arguments are the files of the secrets. skep
 does not know their contents, so they are hidden here. A recipe writes its report to descriptor 6, the log's stdout.
+
+A dump waits until its helper job has opened the folder to all users. Root waits too, since that job checks the space.
 """
 
 _HEALTH_SCRIPT = """
@@ -127,7 +137,14 @@ Chore = Literal["open", "check", "empty"]
 CHORE_SCRIPT = f"""
 chore=$1; cd "$2" || exit; shift 2
 case $chore in
-open) chmod 777 .;;
+open)
+    if [ $# != 0 ]; then
+        free=$(($(stat -f -c '%a * %S' .)))
+        kib=$(timeout {MEASURE_S} du -sk "$2" 2>/dev/null | cut -f1)
+        echo "$free $((${{kib:-0}} * 1024))"
+        [ "$free" -ge "$1" ] || exit {NO_ROOM_CODE}
+    fi
+    chmod 777 .;;
 empty) find . -mindepth 1 -maxdepth 1 -exec rm -rf {{}} +;;
 check)
     [ -n "$(find . -type f -size +0 | head -n 1)" ] || exit {EMPTY_CODE}
@@ -136,7 +153,10 @@ check)
     done;;
 esac
 """
-"""Lets any user write a scratch volume, empties one, or checks that a copy has left all its data in its volume."""
+"""Lets any user write a scratch volume, empties one, or checks that a copy has left all its data in its volume.
+
+`open` may get the bytes that must be free, and a folder to measure. It then prints the free bytes, and that size.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,16 +265,29 @@ def copy_network(order: AppOrder, labels: Mapping[str, str]) -> JsonObject:
 
 
 def chore_service(
-    chore: Chore, name: str, node: str, volume: str, image: str, labels: Mapping[str, str], words: Sequence[str] = ()
+    chore: Chore,
+    name: str,
+    node: str,
+    volume: str,
+    image: str,
+    labels: Mapping[str, str],
+    words: Sequence[str] = (),
+    *,
+    measured: str = "",
 ) -> JsonObject:
-    """A helper job on a volume. Only `open` creates the volume. `words` are further arguments of the script."""
-    mount = _mount(volume, labels if chore == "open" else None)
+    """A helper job on a volume. Only `open` creates the volume. `words` are further arguments of the script.
+
+    measured: another volume, which the job can read at MEASURED.
+    """
+    mounts: list[Json] = [{**_mount(volume, labels if chore == "open" else None), "ReadOnly": chore == "check"}]
+    if measured:
+        mounts.append({**_mount(literal(measured), None), "Target": MEASURED, "ReadOnly": True})
     container: JsonObject = {
         "Image": image,
         "User": "0:0",
         "Command": ["sh", "-c", CHORE_SCRIPT, "skep"],
         "Args": [chore, FOLDER, *words],
-        "Mounts": [{**mount, "ReadOnly": chore == "check"}],
+        "Mounts": mounts,
         "Healthcheck": {"Test": ["NONE"]},
     }
     return _service(name, node, {**labels, HELPER_LABEL: chore}, container)

@@ -4,12 +4,13 @@ A release does not wait long for files, and a frequent schedule does not stop se
 gets no seal, so it never counts as a set. If the stack has no dump, the backup is skipped.
 """
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 
 from skep.model.durations import duration_text
 from skep.model.errors import RefusedError
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer
-from skep.model.transfers import StoredTransfer, TransferKind, TransferState
+from skep.model.transfers import StoredTransfer, TransferKind, TransferState, TransferStep
 from skep.planner.backups.stack_volumes import READ_BYTES_PER_S
 from skep.planner.explain.object_problems import listing
 
@@ -52,10 +53,37 @@ def recent_duration_s(earlier: Iterable[StoredTransfer], volumes: Iterable[str])
 
 def copy_duration_s(sizes: Mapping[str, int], last_good: StackTransfer | None, repository: str) -> float:
     """The time to read volumes of these sizes once, and to upload what they have gained since the last set."""
-    last_parts = last_good.parts if last_good and last_good.repository == repository else ()
-    last_sizes = {part.volume: part.size_bytes or 0 for part in last_parts if not part.service}
+    last_sizes = _last_sizes(last_good, repository)
     new_bytes = sum(max(0, size - last_sizes.get(volume, 0)) for volume, size in sizes.items())
-    return sum(sizes.values()) / READ_BYTES_PER_S + new_bytes / UPLOAD_BYTES_PER_S
+    return _duration_s(sum(sizes.values()), new_bytes)
+
+
+def were_quick(volumes: Iterable[str], last_good: StackTransfer | None, repository: str) -> bool:
+    """Whether the last set shows these volumes to be small. No job measures them then: restic's own scan does."""
+    last_sizes = _last_sizes(last_good, repository)
+    return _duration_s(sum(last_sizes.get(volume, math.inf) for volume in volumes), 0) < QUICK_S
+
+
+def _scanned_duration_s(volume_transfer: StoredTransfer, last_good: StackTransfer | None) -> float:
+    """The time that the running jobs still need for the bytes that they have found. 0 if the plan has measured."""
+    files = volume_transfer.transfer
+    is_measured = not were_quick(files.volumes, last_good, files.repository)
+    if is_measured or files.step not in (TransferStep.DRAFT, TransferStep.BACKUP):
+        return 0.0
+    last_sizes = _last_sizes(last_good, files.repository)
+    new_bytes = max(0, files.bytes_total - sum(last_sizes.get(job.volume, 0) for job in volume_transfer.jobs))
+    left_bytes = max(0, files.bytes_total - files.bytes_done)
+    return _duration_s(left_bytes, min(new_bytes, left_bytes))
+
+
+def _last_sizes(last_good: StackTransfer | None, repository: str) -> dict[str, int]:
+    """By volume, the size of its files in the last set, if that is in this repository."""
+    parts = last_good.parts if last_good and last_good.repository == repository else ()
+    return {part.volume: part.size_bytes or 0 for part in parts if not part.service}
+
+
+def _duration_s(read_bytes: float, new_bytes: int) -> float:
+    return read_bytes / READ_BYTES_PER_S + new_bytes / UPLOAD_BYTES_PER_S
 
 
 def has_had_its_time(
@@ -68,11 +96,15 @@ def has_had_its_time(
     if volume_transfer is None or volume_transfer.outcome or running.transfer.step is not StackStep.VOLUMES:
         return False
     files = volume_transfer.transfer
-    is_slow = files.kind is TransferKind.BACKUP and files.is_active and now_s - volume_transfer.unhindered_s >= PATIENCE_S
+    is_slow = (
+        files.kind is TransferKind.BACKUP and files.is_active and now_s - volume_transfer.unhindered_s >= PATIENCE_S
+    )
     return is_slow and (follows_failure or not running.transfer.is_by_hand)
 
 
-def why_given_up(stored: StoredStackTransfer, volume_transfer: StoredTransfer, now_s: float) -> str:
+def why_given_up(
+    stored: StoredStackTransfer, volume_transfer: StoredTransfer, last_good: StackTransfer | None, now_s: float
+) -> str:
     """Why a backup ends without the files that it has begun to save, and without a failure, or ""."""
     files = volume_transfer.transfer
     has_failed = volume_transfer.outcome is TransferState.FAILED
@@ -82,6 +114,8 @@ def why_given_up(stored: StoredStackTransfer, volume_transfer: StoredTransfer, n
         return ""
     if has_failed and stored.saved_dumps:
         return f"the backup of the files failed: {files.error}"
-    if files.is_active and not volume_transfer.outcome and now_s - volume_transfer.unhindered_s >= PATIENCE_S:
+    if not files.is_active or volume_transfer.outcome:
+        return ""
+    if now_s - volume_transfer.unhindered_s >= PATIENCE_S:
         return f"the backup of the files took more than {duration_text(PATIENCE_S)}"
-    return ""
+    return why_slow(_scanned_duration_s(volume_transfer, last_good))

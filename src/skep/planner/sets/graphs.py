@@ -185,6 +185,7 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
     copy = next(copies, step)
     if step.kind is StackStep.FINISH:
         step = copy
+    room_bytes = dict(stored.room_bytes).get(step.node, 0)
     return AppOrder(
         job_name(stored, step),
         transfer.cluster,
@@ -198,6 +199,8 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
         copy=job_name(stored, copy) if copy != step else "",
         volumes=tuple((volume, _mounted_by_copy(stored, volume)) for volume in step.mounts),
         recipe=next((part.recipe for part in transfer.parts if part.volume == step.volume), ""),
+        measured=step.volume if room_bytes else "",
+        room_bytes=room_bytes,
     )
 
 

@@ -29,7 +29,6 @@ from skep.model.sets import (
     StackTransferRequest,
     StoredStackTransfer,
 )
-from skep.model.sizes import size_text
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.members import CoveredStack
@@ -41,7 +40,7 @@ from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.recipes import load_refusal
-from skep.planner.sets.reports import describe_step
+from skep.planner.sets.reports import describe_step, space_text
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
 from skep.planner.volumes.pins import linked, unmet_constraints
 from skep.planner.volumes.sites import site_of
@@ -440,6 +439,14 @@ def scratch_bytes(stored: StoredStackTransfer) -> dict[str, int]:
     return sizes
 
 
+def room_bytes(stored: StoredStackTransfer, sizes: Mapping[str, int]) -> dict[str, int]:
+    """By node ID, the free space that is needed for scratch data of these `sizes`, which go by volume."""
+    needs = Counter[str]()
+    for part in (part for part in stored.transfer.parts if part.volume in sizes):
+        needs[part.node_id] += round(sizes[part.volume] * HEADROOM)
+    return needs
+
+
 def check_space(
     stored: StoredStackTransfer, sizes: Mapping[str, int], free: Mapping[str, int | JobFailure]
 ) -> tuple[list[str], list[str]]:
@@ -447,16 +454,17 @@ def check_space(
 
     Returns a line for each node that lacks space, and a note for each other one.
     """
-    needs = Counter[tuple[str, str]]()
     shortages: list[str] = []
     notes: list[str] = []
-    for part in (part for part in stored.transfer.parts if part.volume in sizes and part.node_id in free):
-        needs[part.node_id, part.node] += round(sizes[part.volume] * HEADROOM)
-    for (id, name), needed in needs.items():
+    names = {part.node_id: part.node for part in stored.transfer.parts}
+    for id, needed in room_bytes(stored, sizes).items():
+        if id not in free:
+            continue
+        name = names[id]
         if isinstance(room := free[id], JobFailure):
             notes.append(f"skep has not checked the space on {name}: {room.message}")
         else:
-            line = f"the scratch volumes need about {size_text(needed)} on {name}, which has {size_text(room)} free"
+            line = space_text(needed, name, room)
             if needed > room:
                 shortages.append(line)
             else:

@@ -9,6 +9,8 @@ from skep.model.transfers import TransferState
 from skep.planner.backups.reports import ID_SHOWN, subject_of
 from skep.planner.explain.object_problems import listing
 
+MAY_FILL_DISK = "the dump may fill its database's disk"
+
 _STEPS = {
     StackStep.QUEUED: ("about to start", ""),
     StackStep.DUMP: ("dumping {service}", "dump {service} to a scratch volume on {node}, while it runs"),
@@ -46,6 +48,12 @@ def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: boo
         node=next((part.node for part in transfer.parts if part.volume == step.volume), ""),
         repository=transfer.repository,
     )
+
+
+def space_text(needed_bytes: int, node: str, free_bytes: int | None) -> str:
+    """Compare the space that a transfer needs on a node with the free space. None stands for an unknown shortage."""
+    free = "less" if free_bytes is None else size_text(free_bytes)
+    return f"the scratch volumes need about {size_text(needed_bytes)} on {node}, which has {free} free"
 
 
 def saved_dumps_note(stored: StoredStackTransfer) -> str:

@@ -17,7 +17,15 @@ from dataclasses import dataclass, field, replace
 
 from skep.model.durations import duration_text
 from skep.model.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
-from skep.model.sets import Proof, StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
+from skep.model.sets import (
+    Proof,
+    StackPartView,
+    StackStep,
+    StackTransfer,
+    StackTransferKind,
+    StoredStackTransfer,
+    StoredStep,
+)
 from skep.model.sizes import size_text
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import steps as volume_steps
@@ -60,6 +68,7 @@ class StackTransferFacts:
     copy_may_write: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
     last_dumps: by volume, the stack's last good dump.
+    last_good: the stack's last good backup.
     """
 
     now_s: float = 0.0
@@ -75,6 +84,7 @@ class StackTransferFacts:
     copy_may_write: bool = False
     error: str = ""
     last_dumps: Mapping[str, StackPartView] = field(default_factory=dict)
+    last_good: StackTransfer | None = None
 
 
 Decision = StoredStackTransfer | Wait
@@ -146,7 +156,7 @@ def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTran
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
     if step.kind is StackStep.VOLUMES and facts.volume_transfer:
-        return _follow_volume_transfer(stored, step, facts.volume_transfer, facts.now_s)
+        return _follow_volume_transfer(stored, step, facts.volume_transfer, facts)
     if facts.error:
         return Wait(facts.error, STALL_S)
     without_job = {
@@ -434,10 +444,10 @@ def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts
 
 
 def _follow_volume_transfer(
-    stored: StoredStackTransfer, step: StoredStep, volume_transfer: StoredTransfer, now_s: float
+    stored: StoredStackTransfer, step: StoredStep, volume_transfer: StoredTransfer, facts: StackTransferFacts
 ) -> Decision:
     """Wait for the volume transfer, and fail if it fails. The wait has no limit, because that transfer has its own."""
-    if why := why_given_up(stored, volume_transfer, now_s):
+    if why := why_given_up(stored, volume_transfer, facts.last_good, facts.now_s):
         return failed(stored, why, TransferState.SKIPPED)
     if volume_transfer.outcome:
         return failed(_with(stored, step=step.kind), volume_transfer.transfer.error, volume_transfer.outcome)
@@ -555,7 +565,9 @@ def _after_success(
 
 
 def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) -> StoredStackTransfer:
-    """Note the warnings of a recipe's dump or load, and the contents that a load has found."""
+    """Note the warnings of a recipe's dump or load, the size that a dump has measured, and the contents of a load."""
+    if report.volume_bytes:
+        stored = replace(stored, volume_bytes=(*stored.volume_bytes, (step.volume, report.volume_bytes)))
     for warning in report.warnings:
         stored = _warned(stored, f"the {step.kind} of {stored.transfer.stack}_{step.service}: {shortened(warning)}")
     if report.contents is None:
