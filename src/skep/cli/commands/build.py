@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Sequence
 from contextlib import closing
+from functools import partial
 
 from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_servers
 from skep.cli.install.builds import builds_of, copy_builds
 from skep.cli.install.report import asking_to_commit
+from skep.cli.install.room import make_room
 from skep.cli.install.terminal import Terminal, interruptible
 from skep.cli.output import say
 from skep.cli.polling import reject_stale
@@ -43,7 +45,15 @@ def build(stack: str | None) -> None:
     read = stack_reader(folder, secrets)
     builds = _chosen(read(), stack)
     terminal = Terminal(is_confirmed=True)
-    builder = FolderBuilder(folder, builds, terminal, secrets.key.digest, builder=settings.builder, again=True)
+    builder = FolderBuilder(
+        folder,
+        builds,
+        terminal,
+        secrets.key.digest,
+        builder=settings.builder,
+        again=True,
+        make_room=partial(make_room, folder),
+    )
     with interruptible(), asking_to_commit(folder, builder, "build"):
         asyncio.run(_build_on_a_host(folder, builder, terminal))
         with closing(installed_servers(manager_logins(folder.path, folder.marker))) as client:

@@ -16,6 +16,7 @@ from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.report import DRY_RUN, ask_to_commit, asking_to_commit, begin_plan, reporting
+from skep.cli.install.room import make_room
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
@@ -165,6 +166,7 @@ def _builder(
             again=again,
             restores=leader.rebuilder is not None,
             can_load=can_load,
+            make_room=partial(make_room, secrets.folder),
             on_recorded=lambda: leader.take_stacks(read()),
         )
 

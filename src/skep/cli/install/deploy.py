@@ -11,6 +11,7 @@ from skep.cli.install.builds import builds_of
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
 from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, reporting
+from skep.cli.install.room import make_room
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, lock_holder
@@ -54,6 +55,7 @@ async def deploy_folder(
         secrets.key.digest,
         builder=settings.builder,
         again=True,
+        make_room=partial(make_room, folder),
         on_recorded=lambda: release.take_stacks(read()),
     )
     builder.begin_checks()

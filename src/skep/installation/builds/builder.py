@@ -1,5 +1,6 @@
 """Decides which services to build, has bake build them, and keeps the folder's record."""
 
+import asyncio
 import json
 import secrets
 import time
@@ -11,6 +12,7 @@ from enum import Enum, auto
 from itertools import groupby
 
 from skep.installation.builds.bake import Bake, local_path
+from skep.installation.builds.guard import BuildGuard, MakeRoom
 from skep.installation.builds.leaks import leak_warnings
 from skep.installation.builds.origins import Origin, Source
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
@@ -61,6 +63,7 @@ class FolderBuilder:
     restores: the install is a rebuild, whose data must not meet newer code unasked.
     can_load: whether the leader is to load an image from a repository.
     on_recorded: called once the record has changed.
+    make_room: called if the builder's disk is short of room.
 
     After `plan`, `staying` has the freshness of each build that stays as it is, by name.
     """
@@ -77,6 +80,7 @@ class FolderBuilder:
         restores: bool = False,
         can_load: Callable[[str], bool] = lambda _: False,
         on_recorded: Callable[[], None] = lambda: None,
+        make_room: MakeRoom = lambda *_: "",
     ) -> None:
         self._folder = folder
         self._builds = builds
@@ -87,6 +91,7 @@ class FolderBuilder:
         self._restores = restores
         self._can_load = can_load
         self._on_recorded = on_recorded
+        self._guard = BuildGuard(console, [build.image for build in builds if build.record], make_room)
         self._due: list[_Due] = []
         self._checks: dict[str, Future[None]] = {}
         self._address = ""
@@ -105,7 +110,7 @@ class FolderBuilder:
     async def plan(self, states: Sequence[HostState], hosts: Mapping[str, Host], *, needs_all: bool) -> BuildPlan:
         if not self._builds:
             return BuildPlan()
-        present = await self._present(states, hosts)
+        present, _ = await asyncio.gather(self._present(states, hosts), self._measure_builder(states, hosts))
         lines: list[str] = []
         refusals = [*_mixed_architectures(states)]
         self._due = []
@@ -158,6 +163,12 @@ class FolderBuilder:
             await on_each_host([address for address in engines if address not in builders], look)
         return present
 
+    async def _measure_builder(self, states: Sequence[HostState], hosts: Mapping[str, Host]) -> None:
+        """Measure the builder's disk now, if a build is certain."""
+        address = self._choose_builder(states)
+        if self._again and any(state.address == address and state.has_engine for state in states):
+            await self._guard.measure_early(hosts[address])
+
     def _keys(self, build: ServiceBuild) -> str:
         return keys_digest(self._folder, build, self._digest)
 
@@ -207,15 +218,19 @@ class FolderBuilder:
             )
         return f"{build.name}: no host has the build {record.tag}, and other code may migrate its data. {cause}"
 
-    def _obstacles(self, states: Sequence[HostState]) -> Iterator[str]:
-        """Choose the builder, and name all that would stop the due builds.
+    def _choose_builder(self, states: Sequence[HostState]) -> str:
+        """The builder's address, or "" if it does not answer.
 
         The recorded builder is preferred, since only its cache gives an unchanged source the same image.
         """
         usable = [state.address for state in states]
         recorded = sorted((build.record for build in self._builds if build.record), key=lambda record: record.time)
         choices = [self._setting] if self._setting else [*(record.builder for record in reversed(recorded)), *usable]
-        self._address = next((address for address in choices if address in usable), "")
+        return next((address for address in choices if address in usable), "")
+
+    def _obstacles(self, states: Sequence[HostState]) -> Iterator[str]:
+        """Choose the builder, and name all that would stop the due builds."""
+        self._address = self._choose_builder(states)
         if not self._address:
             subject = f"the builder {self._setting} does not answer" if self._setting else "no host answers"
             yield f"{subject}. Fix that, or name another host as `builder` in skep.toml"
@@ -289,7 +304,7 @@ class FolderBuilder:
         return due if due.kept else replace(due, origin=source.origin())
 
     async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:
-        async with host.engine_socket() as engine:
+        async with self._guard.building(host), host.engine_socket() as engine:
             for stack, group in groupby((due.build for due in self._due), lambda build: build.stack):
                 with self._console.build_log(host.address, f"building stack {stack}") as log:
                     await self._bake(stack, log).run(engine, {build.service: images[build.name] for build in group})
