@@ -40,8 +40,11 @@ class UrlWait:
     def probe(self, keys: Iterable[str], views: Mapping[str, View]) -> None:
         """Have the leader probe the URLs of these objects. Without any, the limit starts anew."""
         urls = {key: _urls(views[key], views) for key in keys}
-        query = urlencode([("service", url["service"]) for own in urls.values() for url in own])
-        found = {url["service"]: url for url in (self._client.get(f"/v1/urls?{query}") if query else ())}
+        released = (url for key in self._releases for url in urls.get(key, ()))
+        found = {url["service"]: url for url in released if _has_passed_trial(url)}
+        services = (url["service"] for own in urls.values() for url in own)
+        query = urlencode([("service", service) for service in services if service not in found])
+        found |= {url["service"]: url for url in (self._client.get(f"/v1/urls?{query}") if query else ())}
         self._since_s = min(self._since_s, time.monotonic()) if query else math.inf
         self.pending = {}
         self.unprobed = []
@@ -102,6 +105,12 @@ def _unknown(url: View) -> View:
     """The view of a URL that the leader has not probed."""
     domains = [{**domain, "state": "unknown", "isServed": False} for domain in url.get("domains", ())]
     return {**url, "state": "unknown", "domains": domains}
+
+
+def _has_passed_trial(url: View) -> bool:
+    """Whether the server's own probes at the end of a release leave nothing to ask or to warn about."""
+    domains = url.get("domains", ())
+    return bool(domains) and all(domain.get("isRouted") for domain in domains) and not _unseen(url)
 
 
 def _is_awaited(url: View, *, is_release: bool) -> bool:

@@ -36,7 +36,7 @@ URLS = "the probes of URLs"
 """The name of this work in problems."""
 
 SPACING_S = 1.0
-"""The shortest time between two probes of a service, however many clients wait for it."""
+"""The shortest time between two probes of a service, however many clients wait. A first request skips it."""
 
 TARGETS_PER_S = 8
 """With many targets, the spacing grows to keep this rate, up to RETRY_S."""
@@ -49,6 +49,7 @@ class _Service:
     `watch` is the result of the probes so far. `probed_s` is the monotonic start of the last finished one.
     `dead_ends` has the start and the reply of each target's last request through DNS that only cost time.
     `is_up`: it has a ready replica. `lost_s` is the monotonic time at which it was last seen to lose its last one.
+    `requested_s` is the start of the last probe on demand.
     """
 
     document: SpecDocument
@@ -56,6 +57,7 @@ class _Service:
     targets: tuple[Target, ...]
     watch: Watch = field(default_factory=Watch)
     probed_s: float = -math.inf
+    requested_s: float = -math.inf
     is_up: bool = False
     lost_s: float = -math.inf
     dead_ends: dict[Target, tuple[float, UrlReply]] = field(default_factory=dict)
@@ -132,8 +134,9 @@ class Urls:
         return [service.spec.key for name, service in sorted(self._services.items()) if self._cluster(name) == cluster]
 
     def hurry(self, key: Key) -> None:
-        """Start the workload's next probe without the usual pause."""
-        self._tasks.wake(key.name)
+        """Start the workload's next probe without the usual pause, unless one is under way."""
+        if (service := self._services.get(key.name)) and not service.lock.locked():
+            self._tasks.wake(key.name)
 
     def domains(self) -> list[DomainView]:
         """The last results of all services' domains."""
@@ -143,7 +146,7 @@ class Urls:
         """The results of probes that start after this call. Workloads without a URL are left out."""
         services = [self._services[name] for name in sorted(self._services.keys() & names)]
         if self._observations.is_ready():
-            await asyncio.gather(*map(self._refresh, services))
+            await asyncio.gather(*(self._refresh(service, is_requested=True) for service in services))
             return tuple(service.shown for service in services)
         return tuple(url_view(service.spec, service.targets, Watch()) for service in services)
 
@@ -215,7 +218,7 @@ class Urls:
             return RETRY_S  # the answer may have come from a container that is about to exit
         return service.watch.pause_s
 
-    async def _refresh(self, service: _Service) -> None:
+    async def _refresh(self, service: _Service, *, is_requested: bool = False) -> None:
         """Make sure of a result from a probe that starts after this call. Callers that wait together share a probe."""
         asked_s = self._clock.monotonic_s()
         async with service.lock:
@@ -223,8 +226,11 @@ class Urls:
                 return
             count = sum(len(other.targets) for other in self._services.values())
             spacing_s = min(RETRY_S, max(SPACING_S, count / TARGETS_PER_S))
-            await self._clock.sleep(max(0.0, service.probed_s + spacing_s - self._clock.monotonic_s()))
+            last_s = service.requested_s if is_requested else service.probed_s
+            await self._clock.sleep(max(0.0, last_s + spacing_s - self._clock.monotonic_s()))
             began_s = self._clock.monotonic_s()
+            if is_requested:
+                service.requested_s = began_s
             self._note(service, await self._observe(service), began_s)
 
     async def _observe(self, service: _Service) -> Watch:

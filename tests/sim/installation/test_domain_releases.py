@@ -18,6 +18,8 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.server import files_of
 from skep.cli.wait import Goal, wait_for
 from skep.model.spec import Key
+from skep.model.urls import UrlView
+from skep.planner.releases.trials import STAY_UP_S
 from tests.installation.folders import make_old
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError, Laptop, laptop
@@ -79,8 +81,25 @@ def test_a_good_release_says_what_it_waits_for(site: Site, capsys: pytest.Captur
     assert site.release("1") == DEPLOYED
     capsys.readouterr()
     assert site.release("2") == DEPLOYED
-    assert "checking for 15s that it does not crash" in capsys.readouterr().err
+    assert "the new version serves; checking for 15s that it does not crash" in capsys.readouterr().err
     assert site.last_lines().startswith(f"Domains: 1 of 1 up\n  {DOMAIN}  answers through 1 of 1 proxy")
+
+
+def test_the_watch_counts_from_the_last_healthy_task(site: Site) -> None:
+    site.release("1", **CHECKED)
+    probes: list[UrlView] = []
+    site.laptop.project.core.urls.on_probe.append(lambda view, _: probes.append(view))
+    site.release("2", **CHECKED)
+    [task] = (task for task in site.swarm.services.named("shop_web").tasks if task.live)
+    assert STAY_UP_S <= site.laptop.project.sim.clock.wall_s() - task.since_s < STAY_UP_S + 2
+    assert len(probes) == 3  # for the new spec, the healthy task, and the end of the watch
+
+
+def test_a_version_without_an_answer_is_not_said_to_serve(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+    site.failure("deaf")
+    progress = capsys.readouterr().err
+    assert "does not crash" in progress
+    assert "the new version serves" not in progress
 
 
 def test_an_unchanged_service_is_not_watched(site: Site, capsys: pytest.CaptureFixture[str]) -> None:

@@ -166,6 +166,7 @@ def _connect_trials(features: Features) -> None:
     """Let a deploy end only once its domains answer."""
     urls = features.urls.urls
     features.objects.trials.domains = DomainAccess(urls.view, urls.probed_s, urls.hurry, urls.keys_on)
+    urls.on_probe.append(lambda view, _: features.objects.trials.note_probe(view.service))
 
 
 def _connect_status(features: Features) -> None:

@@ -116,7 +116,7 @@ class StackKind(KindHandler):
         self._transfers = transfers
         self._is_closed = is_closed
         self.gates: list[Gate] = []
-        self.trials = Trials(parts.catalog, parts.observations, parts.clock)
+        self.trials = Trials(parts.catalog, parts.observations, status.spec_changed, parts.clock)
         self._reconciler: StackReconciler | None = None
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:

@@ -253,20 +253,11 @@ class StackReconciler:
             if view.observed_age_s >= view.unproven_s:
                 self._workloads.changed(workload_key(key.name, service))
         awaits_user = not facts.removed and (plan.failure or facts.paused or (plan.ready and facts.awaits_start))
-        if not awaits_user:
-            self._hurry_trial(key, facts)
+        if facts.trial.statuses and not awaits_user:
+            return min(POLL_S, self._trials.hurry(key))
         if not awaits_user or unproven:
             return POLL_S
         return CLUSTER_AGE_S if facts.trial.statuses else None  # no event reports that a domain answers again
-
-    def _hurry_trial(self, key: Key, facts: StackFacts) -> None:
-        """Have the services on trial observed and probed again. No event reports a crash on another node."""
-        for service in facts.services:
-            view = service.view
-            if service.name in facts.trial.statuses and view and view.observed_age_s >= POLL_S:
-                self._workloads.changed(workload_key(key.name, service.name))
-            if service.name in facts.trial.statuses and view and view.converged:
-                self._trials.hurry(key, service.name)
 
     # --- Observing
 

@@ -16,11 +16,23 @@ from skep.model.state import Deploy, Exit
 from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.members import is_current
 from skep.planner.releases.changes import Change, Release
-from skep.planner.releases.trials import Candidate, TrialFacts, TrialTimes, advanced, is_guarded, judge_trial
+from skep.planner.releases.trials import (
+    Candidate,
+    TrialFacts,
+    TrialTimes,
+    advanced,
+    is_guarded,
+    judge_trial,
+    look_due_s,
+    needs_probe,
+)
 from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts, halt_of
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
+
+LOOK_S = 1.0
+"""The interval between observations of a service on trial. No event reports a crash on another node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,22 +54,28 @@ class _Memory:
     """The times of a generation's trial. Crashes count for containers that start after the wall time `calm_s`.
 
     behind: the workloads of other stacks whose domains test the stack's changed proxy.
+    open: the services that have not passed.
     """
 
     generation: int
     times: TrialTimes = field(default_factory=TrialTimes)
     calm_s: float = 0.0
     behind: Sequence[Key] = ()
+    open: Sequence[Candidate] = ()
 
 
 class Trials:
     """Follows the trial of each stack that has domains or a proxy, for as long as its deploy has not succeeded."""
 
-    def __init__(self, catalog: SpecCatalog, observations: Observations, clock: Clock) -> None:
+    def __init__(
+        self, catalog: SpecCatalog, observations: Observations, wake: Callable[[Key], None], clock: Clock
+    ) -> None:
+        self._wake = wake
         self._catalog = catalog
         self._observations = observations
         self._clock = clock
         self._memories: dict[Key, _Memory] = {}
+        self._awaited: dict[str, Key] = {}
         self.domains = DomainAccess()
 
     def applies(self, document: SpecDocument) -> bool:
@@ -112,13 +130,32 @@ class Trials:
         found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s)
         memory.times = advanced(memory.times, found)
         services = _with_untried(facts.services, changes.keys() & domains.keys())
-        return replace(facts, services=services, trial=judge_trial(found, memory.times))
+        trial = judge_trial(found, memory.times)
+        memory.open = [candidate for candidate in candidates if candidate.name in trial.statuses]
+        return replace(facts, services=services, trial=trial)
 
-    def hurry(self, stack: Key, service: str) -> None:
-        """Have the domains that a service on trial waits for probed without the usual pause."""
-        memory = self._memories.get(stack)
-        for key in (workload_key(stack.name, service), *(memory.behind if memory else ())):
-            self.domains.hurry(key)
+    def hurry(self, stack: Key) -> float:
+        """Start the observations and probes that are due. Returns the seconds until the next watch ends."""
+        memory = self._memories[stack]
+        now_s = self._clock.monotonic_s()
+        left_s = math.inf
+        for candidate in memory.open:
+            own = workload_key(stack.name, candidate.name)
+            due_s = look_due_s(candidate, memory.times)
+            if now_s >= min(due_s, candidate.seen_s + LOOK_S):
+                self._wake(own)
+            if now_s < due_s:
+                left_s = min(left_s, due_s - now_s)
+            if needs_probe(candidate, memory.times, now_s):
+                for key in (own, *memory.behind):
+                    self._awaited[key.name] = stack
+                    self.domains.hurry(key)
+        return left_s
+
+    def note_probe(self, workload: str) -> None:
+        """Wake the stack that has asked for this workload's probe, if any."""
+        if stack := self._awaited.pop(workload, None):
+            self._wake(stack)
 
     def forget(self, key: Key) -> None:
         self._memories.pop(key, None)
@@ -149,11 +186,20 @@ class Trials:
             service.name,
             change,
             tuple(known[name] for name in names if name in known),
-            is_up=service.view.converged,
+            is_up=service.view.converged or self._is_replaced(key, service.view.generation),
             seen_s=self._clock.monotonic_s() - service.view.observed_age_s,
             crash=crash.error if crash else "",
             probed_s=self.domains.probed_s(key) if names else math.inf,
         )
+
+    def _is_replaced(self, key: Key, generation: int) -> bool:
+        """Whether all replicas of a Swarm service are new and healthy. It converges only after Swarm's monitor."""
+        seen = self._observations.seen(key)
+        if seen is None or not seen.desired.in_place or seen.desired.generation != generation:
+            return False
+        current = (member for member in seen.observed.members if is_current(seen.desired, member))
+        intact = (member for member in current if not (member.drift or member.rolled_back))
+        return any(0 < member.wanted == member.running == member.updated for member in intact)
 
     async def _behind_proxy(self, document: SpecDocument, cluster: str) -> list[Key]:
         """The workloads with domains in other stacks. One that is stopped or in a release answers for itself."""

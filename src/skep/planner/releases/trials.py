@@ -20,7 +20,7 @@ from skep.planner.urls.advice import LISTEN_EVERYWHERE
 from skep.planner.urls.watch import PROXY_LAG_S
 
 STAY_UP_S = 15.0
-"""New containers must stay up for this long after the rollout, so that a crash after 10 s fails the release."""
+"""New containers must stay up for this long once all are healthy, so that a crash after 10 s fails the release."""
 
 SILENCE_S = 60.0
 """A guarded domain may fail for this long after the rollout. Without a health check, the program may still start."""
@@ -36,7 +36,7 @@ class Candidate:
     """A service whose domains the trial checks. `name` is its short name.
 
     change: what the release changes of it.
-    is_up: it has converged on this deploy's spec, as of the observation at the monotonic time `seen_s`.
+    is_up: all its replicas are healthy on this deploy's spec, as of the observation at the monotonic time `seen_s`.
     crash: the error of the last crash that counts against the release, if any.
     probed_s: the monotonic start of the probes that `domains` show.
     """
@@ -105,6 +105,23 @@ def judge_trial(facts: TrialFacts, times: TrialTimes) -> Trial:
     return Trial(statuses, is_blamed, tuple(unseen))
 
 
+def needs_probe(candidate: Candidate, times: TrialTimes, now_s: float) -> bool:
+    """Whether a service on trial awaits a probe. Once it serves, the next probe is due at the end of its watch."""
+    return candidate.is_up and not (_serves(candidate, times) and now_s < _watch_end_s(candidate, times))
+
+
+def look_due_s(candidate: Candidate, times: TrialTimes) -> float:
+    """The time from which an observation ends the service's watch. Infinite if the watch awaits none."""
+    end_s = _watch_end_s(candidate, times)
+    return end_s if _watch_s(candidate) and candidate.seen_s < end_s else math.inf
+
+
+def _serves(candidate: Candidate, times: TrialTimes) -> bool:
+    """Whether all domains have answered since the last replica became healthy."""
+    is_probed = bool(candidate.domains) and candidate.probed_s >= times.up_s.get(candidate.name, math.inf)
+    return is_probed and all(domain.is_served and not domain.unreachable for domain in candidate.domains)
+
+
 def _is_unexplained(domain: DomainView) -> bool:
     """Whether a running proxy gives no answer, and neither its certificate nor a known event explains that."""
     if domain.without_certificate is UrlState.UNKNOWN:
@@ -137,7 +154,7 @@ def _open_status(candidate: Candidate, facts: TrialFacts, times: TrialTimes) -> 
     """The status of a service that the trial still waits for, or has given up on. None if it has passed."""
     end_s = _watch_end_s(candidate, times)
     if _watch_s(candidate) and candidate.seen_s < end_s:
-        return _waiting(_watch_text(candidate))
+        return _waiting(_watch_text(candidate, times))
     if not facts.is_rolled_out:
         return _waiting("waits for the other services, to check its domains") if candidate.change else None
     waited_s = facts.now_s - times.rolled_out_s
@@ -200,10 +217,11 @@ def _reply(domain: DomainView) -> str:
     return next(replies, domain.detail or "no proxy runs")
 
 
-def _watch_text(candidate: Candidate) -> str:
+def _watch_text(candidate: Candidate, times: TrialTimes) -> str:
     watch = duration_text(_watch_s(candidate))
     if Change.CONTAINERS in candidate.change:
-        return f"checking for {watch} that it does not crash"
+        check = f"checking for {watch} that it does not crash"
+        return f"the new version serves; {check}" if _serves(candidate, times) else check
     return f"giving the proxies {watch} to read its labels"
 
 
