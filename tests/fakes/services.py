@@ -274,6 +274,7 @@ class Orchestrator:
                 task.exit_code = self._kernel.databases.stop_copy(node.host, json.loads(task.made_of)["ContainerSpec"])
             if task.container_id and (node := self._swarm.nodes.get(task.node_id)):
                 code = KILLED_CODE if service.name in self.ignoring_sigterm else 0
+                task.exit_code = code or task.exit_code
                 attributes = {"com.docker.swarm.service.name": service.name, "exitCode": str(code)}
                 node.host.emit("container", "die", task.container_id, **attributes)
             task.state, task.message, task.since_s = "shutdown", "shutdown", self._kernel.clock.wall_s()

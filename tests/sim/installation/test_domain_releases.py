@@ -18,7 +18,6 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.server import files_of
 from skep.cli.wait import Goal, wait_for
 from skep.model.spec import Key
-from skep.model.urls import UrlView
 from skep.planner.releases.trials import STAY_UP_S
 from tests.installation.folders import make_old
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
@@ -87,11 +86,13 @@ def test_a_good_release_says_what_it_waits_for(site: Site, capsys: pytest.Captur
 
 def test_the_watch_counts_from_the_last_healthy_task(site: Site) -> None:
     site.release("1", **CHECKED)
-    probes: list[UrlView] = []
-    site.laptop.project.core.urls.on_probe.append(lambda view, _: probes.append(view))
+    probes: list[float] = []
+    site.laptop.project.core.urls.on_probe.append(
+        lambda _, watch: probes.append(watch.last.wall_s if watch.last else 0)
+    )
     site.release("2", **CHECKED)
     [task] = (task for task in site.swarm.services.named("shop_web").tasks if task.live)
-    assert STAY_UP_S <= site.laptop.project.sim.clock.wall_s() - task.since_s < STAY_UP_S + 2
+    assert STAY_UP_S <= probes[-1] - task.since_s < STAY_UP_S + 1
     assert len(probes) == 3  # for the new spec, the healthy task, and the end of the watch
 
 

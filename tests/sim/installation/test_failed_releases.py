@@ -154,6 +154,22 @@ def test_a_release_stays_once_a_new_container_has_served_with_the_volume(shop: S
     assert shop.version() == "sick", "the last good spec is not that of the running container"
 
 
+# --- A version that does not stop in time
+
+
+@pytest.mark.slow
+def test_only_the_release_that_kills_a_container_says_so(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+    shop.release("1")
+    shop.swarm.services.ignoring_sigterm.add("shop_web")
+    shop.release("2")
+    event, progress = (line for line in capsys.readouterr().err.splitlines() if "stop_grace_period" in line)
+    assert "reason=Killed" in event
+    assert "shop_web 1/1 Ready" in progress
+    shop.swarm.services.ignoring_sigterm.clear()
+    shop.release("3")
+    assert "stop_grace_period" not in capsys.readouterr().err
+
+
 # --- A version that never gets healthy
 
 

@@ -31,7 +31,7 @@ from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
-from skep.model.engine import Task
+from skep.model.engine import KILLED_CODE, Task
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
@@ -130,6 +130,12 @@ def _is_untried(workload: SpecDocument, record: Record) -> bool:
     if workload.fault or not stopped_by(workload):
         return False
     return not record.settled or has_unsettled_template(workload, record)
+
+
+def _was_killed(tasks: Sequence[Task], stack: SpecDocument) -> bool:
+    """Whether a task from before the stack's newest deploy has since outlasted its grace period."""
+    killed = (task for task in tasks if task.state == "shutdown" and task.exit_code == KILLED_CODE)
+    return any(task.created_s < stack.history[0].when_s <= task.since_s for task in killed)
 
 
 class StackReconciler:
@@ -358,6 +364,8 @@ class StackReconciler:
         )
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = await self.owned.facts(document, cluster, owned, views)
+        killed = {name for name, one in owned.items() if _was_killed(self._workloads.tasks(one.key), document)}
+        services = tuple(replace(one, was_killed=True) if one.name in killed else one for one in services)
         generation, gated = self._gated.get(document.key, (0, OPEN))
         facts = StackFacts(
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),

@@ -34,6 +34,7 @@ TOLERATED_S = {
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
 
+_KILLED = "an old container was killed: handle SIGTERM, or raise `stop_grace_period`"
 _MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
 
@@ -78,6 +79,7 @@ class ServiceFacts:
     is_untried: it is stopped, and has never been up with its workload's spec, or has yet to pass its trial.
     restored_after: the failure after which this deploy has restored its previous spec, if any.
     is_kept_job: this deploy is a rollback that does not depend on its result.
+    was_killed: since this deploy began, Docker has killed a container that did not stop in time.
     """
 
     name: str
@@ -94,6 +96,7 @@ class ServiceFacts:
     is_untried: bool = False
     restored_after: str = ""
     is_kept_job: bool = False
+    was_killed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,6 +279,8 @@ def _reached_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wal
     status = _workload_status(facts, view, service.written_s, wall_s)
     if service.is_kept_job and status.state not in (*UP, ServiceState.TAKEN_OVER):
         return ServiceStatus(ServiceState.KEPT, status.detail)
+    if service.was_killed and status.state in UP:
+        return replace(status, detail="; ".join(filter(None, (status.detail, _KILLED))))
     if service.name in facts.closed_databases and status.state is ServiceState.READY:
         return ServiceStatus(ServiceState.DEPLOYING, "accepts no connections yet, as while its init scripts run")
     return status
@@ -378,7 +383,8 @@ def _activity(view: KeyView) -> str:
     else:
         counts = f"{_replicas_are(view.ready, view.desired)} ready" if view.ready < view.desired else _MONITORING
     checks = (condition.message for condition in view.conditions if condition.reason == CHECK_FAILING)
-    return trouble(view) or (*view.doing, *view.waiting, *checks, counts)[0]
+    waits = (condition.message for condition in view.conditions if condition.reason == "NotReady")
+    return trouble(view) or (*waits, *view.doing, *view.waiting, *checks, counts)[0]
 
 
 def _replicas_are(count: int, total: int) -> str:
@@ -606,6 +612,9 @@ def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
             exceptions += f". These kept jobs have not completed: {', '.join(kept)}"
         if facts.trial.unseen:
             exceptions += f". Not yet seen to answer: {', '.join(facts.trial.unseen)}"
+        for service in facts.services:
+            if service.was_killed:
+                yield EventText("Killed", f"{generation}: service {service.name}: {_KILLED}")
         yield EventText("Deployed", f"{generation}: all services are ready{exceptions}")
     for condition in plan.conditions:
         if (
