@@ -68,6 +68,11 @@ class Namespace:
         return definition
 
 
+def has_job_mode(service: Section) -> bool:
+    """Whether a service has the mode `replicated-job` or `global-job`."""
+    return bool(service.section("deploy").get("mode", "").endswith("-job"))
+
+
 def has_several_tasks(service: Section) -> bool:
     """Whether a service may run more than one container at a time."""
     deploy = service.section("deploy")

@@ -4,6 +4,7 @@ import posixpath
 from collections.abc import Collection
 
 from skep.model.errors import shortened
+from skep.specs.compose.bodies import has_job_mode
 from skep.specs.compose.report import QUOTED_MAX, Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
@@ -83,5 +84,5 @@ def _warn_about_no_restart(services: Section, awaited: Collection[str], report: 
     for name, service in services.items():
         deploy = service.section("deploy")
         has_policy = service.get("restart") or deploy.get("restart_policy") is not None
-        if not (has_policy or name in awaited or deploy.get("mode", "").endswith("-job")):
+        if not (has_policy or name in awaited or has_job_mode(service)):
             report.warn_occasionally(services.at(name), message, f"services.{name}")

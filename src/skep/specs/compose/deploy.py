@@ -4,7 +4,7 @@ import re
 from typing import Any
 
 from skep.model.json import Json, JsonObject
-from skep.specs.compose.bodies import omit_empty, omit_none, renamed
+from skep.specs.compose.bodies import has_job_mode, omit_empty, omit_none, renamed
 from skep.specs.compose.report import Report
 from skep.specs.compose.scalars import NANO
 from skep.specs.compose.shapes import Section
@@ -95,9 +95,8 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
         return {"Condition": "on-failure", "MaxAttempts": attempts}
     if name in ("always", "unless-stopped"):
         return {"Condition": "any"}
-    is_job = service.section("deploy").get("mode", "").endswith("-job")
     follows_compose = bool(service.get("restart")) if report.has_compose_key else report.as_compose
-    if must_complete or (follows_compose and not is_job):
+    if must_complete or (follows_compose and not has_job_mode(service)):
         return {"Condition": "none"}
     return None
 
@@ -105,7 +104,7 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
 def _is_started_as_server(service: Section) -> bool:
     """Whether a deploy starts the service, and counts it as ready while it runs."""
     settings = service.section("deploy")
-    return not settings.get("mode", "").endswith("-job") and settings.get("replicas", service.get("scale")) != 0
+    return not has_job_mode(service) and settings.get("replicas", service.get("scale")) != 0
 
 
 def resources(service: Section, gpus: Section | None, report: Report) -> JsonObject:

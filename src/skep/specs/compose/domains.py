@@ -14,7 +14,7 @@ from skep.model.routers import (
 )
 from skep.model.stack import ServiceOptions
 from skep.specs.compose import deploy, scalars
-from skep.specs.compose.bodies import Namespace
+from skep.specs.compose.bodies import Namespace, has_job_mode
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Context, Section, list_of, scalar, text
 from skep.specs.compose.yaml_tree import Node
@@ -69,7 +69,7 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
         report.error(place, "needs `port` beside it: the port on which the container listens for HTTP")
     if options.schedule:
         report.error(place, "needs a service that runs all the time, but this one has a schedule")
-    elif service.section("deploy").get("mode", "").endswith("-job"):
+    elif has_job_mode(service):
         report.error(place, f"needs a service that runs all the time, but this one is a job. {MERGE_ADVICE}")
     if service.get("network_mode"):
         report.error(place, f"needs the network {PROXY_NETWORK}, so it can't be used together with network_mode")

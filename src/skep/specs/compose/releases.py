@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.model.engine import is_job
 from skep.model.json import list_at, value_at
-from skep.model.routers import ENABLE_LABEL, has_health_check
+from skep.model.service_roles import is_one_shot
 from skep.model.stack import IMAGE_LABEL, StackContents, StackService
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.domains import start_first
@@ -23,7 +22,7 @@ def with_release_defaults(contents: StackContents, project: Section, builds: Seq
 
     def completed(service: StackService) -> StackService:
         is_open = not project.section("services", service.name, EXTENSION).get("rollback")
-        if keeps_jobs and is_open and (service.name in awaited or _is_one_shot(service)):
+        if keeps_jobs and is_open and (service.name in awaited or is_one_shot(service.body, service.options)):
             return replace(service, options=replace(service.options, rollback="keep"))
         if contents.defaults.counts_image_checks and value_at(service.body, "Labels", IMAGE_LABEL) in checked:
             return _with_image_check(service)
@@ -37,16 +36,6 @@ def _has_extension(project: Section) -> bool:
     kinds = ("services", "volumes", "configs", "secrets")
     parts = (project.section(kind, name) for kind in kinds for name in project.section(kind))
     return any(EXTENSION in part for part in (project, *parts))
-
-
-def _is_one_shot(service: StackService) -> bool:
-    """Whether a deploy runs the service once. Some files give a server `restart: "no"`, and it must still go back."""
-    body = service.body
-    if service.options.schedule or value_at(body, "Mode", "Replicated", "Replicas") == 0:
-        return False
-    is_routed = service.options.domains or value_at(body, "Labels", ENABLE_LABEL) == "true"
-    serves = is_routed or has_health_check(body) or list_at(body, "EndpointSpec", "Ports")
-    return is_job(body) or (value_at(body, "TaskTemplate", "RestartPolicy", "Condition") == "none" and not serves)
 
 
 def _with_image_check(service: StackService) -> StackService:

@@ -6,7 +6,7 @@ from skep.model.images import normal
 from skep.model.json import Json, JsonObject, value_at
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
 from skep.specs.compose import deploy, domains, schedules, security_options
-from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
+from skep.specs.compose.bodies import Namespace, has_job_mode, omit_empty, omit_none, renamed
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
 from skep.specs.compose.extension import service_options
@@ -59,8 +59,7 @@ def stack_service(
         report.error(service.place, f"the name may have at most {NAME_MAX} characters, including the stack's name")
     gpus = deploy.gpu_request(service, report)
     restart_policy = deploy.restart_policy(service, report, must_complete=must_complete)
-    is_job = settings.get("mode", "").endswith("-job")
-    restarts = not is_job and value_at(restart_policy, "Condition") not in ("none", "on-failure")
+    restarts = not has_job_mode(service) and value_at(restart_policy, "Condition") not in ("none", "on-failure")
     schedules.check_deploy(service, restarts=restarts, is_awaited=must_complete, report=report)
     body = omit_none(
         Name=full_name,

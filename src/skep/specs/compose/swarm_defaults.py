@@ -5,7 +5,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from skep.model.stack import KEEPALIVE
-from skep.specs.compose.bodies import Namespace, has_several_tasks
+from skep.specs.compose.bodies import Namespace, has_job_mode, has_several_tasks
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.report import Report
 from skep.specs.compose.scalars import NANO
@@ -40,7 +40,7 @@ def add_swarm_defaults(namespace: Namespace, awaited: Collection[str]) -> None:
             _fill(service, "sysctls", KEEPALIVE)
         if not report.compose_defaults.adapts_containers:
             continue
-        if name not in awaited and not _is_job(service) and not _is_unchecked(service):
+        if name not in awaited and _gets_slow_start(service):
             _fill(service, "healthcheck", _SLOW_START)
         if "volumes" in service:
             service["volumes"] = [mount for mount in service["volumes"] if not _is_timezone_file(mount)]
@@ -65,8 +65,12 @@ def _has_host_network(service: Section, namespace: Namespace) -> bool:
     return "host" in (service.get("network_mode"), *networks)
 
 
-def _is_job(service: Section) -> bool:
-    return service.section("deploy").get("mode", "").endswith("-job") or "schedule" in service.section(EXTENSION)
+def _gets_slow_start(service: Section) -> bool:
+    """Whether a health check may decide if the service is ready.
+
+    That includes a service with `restart: "no"`, even if `is_one_shot` takes it for a job: its image may have a check.
+    """
+    return not (has_job_mode(service) or "schedule" in service.section(EXTENSION) or _is_unchecked(service))
 
 
 def _is_unchecked(service: Section) -> bool:
