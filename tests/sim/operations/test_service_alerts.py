@@ -12,7 +12,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.workloads.swarm import completions
 from skep.model.json import object_at
 from skep.model.spec import Key, Kind
-from skep.model.stack import Dependency, StackService
+from skep.model.stack import Dependency, ServiceOptions, StackService
 from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes.services import Orchestrator
@@ -101,6 +101,31 @@ def test_exit_0_fails_only_a_server(fields: dict[str, Any], word: str) -> None:
             await asyncio.sleep(100)
             assert await state(core, replace(WEB, name="web")) == word
         assert told(site) == ["new ServerExited"] * (word == "Failed")
+
+    simulated(body)
+
+
+@pytest.mark.parametrize(
+    ("labels", "options"),
+    [
+        ({"traefik.enable": "true"}, ServiceOptions()),
+        ({}, ServiceOptions(url="https://shop.example.com/")),
+    ],
+    ids=["router", "url"],
+)
+def test_a_service_that_gets_requests_is_a_server(labels: dict[str, str], options: ServiceOptions) -> None:
+    plain = worker(Condition="on-failure").body
+    web = StackService("web", {**plain, "Labels": {**object_at(plain, "Labels"), **labels}}, options=options)
+
+    async def body(site: Site) -> None:
+        async with site.sim.running() as core:
+            await deploy(core, web)
+            swarm(site).end("shop_web", 1, 0)
+            await asyncio.sleep(40)
+            assert await state(core, WEB) == "Failed"
+            await core.lifecycle.carry_out("restart", WEB, (), ANN)
+            await asyncio.sleep(20)
+            assert running(site) == 1
 
     simulated(body)
 

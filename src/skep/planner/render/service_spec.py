@@ -17,6 +17,7 @@ from skep.model import placeholders
 from skep.model.addresses import normal_address
 from skep.model.engine import ARCHITECTURES, architecture
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.service_roles import is_routed
 from skep.model.service_stop import SAFE_GRACE_S
 from skep.model.spec import (
     Dns,
@@ -34,6 +35,7 @@ from skep.model.spec import (
     share,
 )
 from skep.model.spec_time import time_label
+from skep.model.stack import ServiceOptions
 from skep.planner.render.constraints import ARCHITECTURE_KEY, constraint_parts
 
 STATE_LABEL = "swarm.cluster.state"
@@ -368,8 +370,10 @@ def has_health_check(spec: WorkloadSpec) -> bool:
 
 
 def serves(spec: WorkloadSpec) -> bool:
-    """Whether the spec has the marks of a server: a health check or a published port."""
-    return has_health_check(spec) or bool(spec.ports)
+    """Whether the spec has the marks of a server: a health check, a published port, a route or a URL."""
+    options = spec.stack.options if spec.stack else ServiceOptions()
+    has_route = is_routed({"Labels": dict(spec.service_labels)}, options)
+    return has_health_check(spec) or has_route or bool(spec.ports or options.url)
 
 
 def clash_of(spec: WorkloadSpec) -> str:
