@@ -33,7 +33,18 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Restarted:
-    """The newest restart: the generation that it created, and the time of its request (model/spec_time.py)."""
+    """The newest restart: the generation that it created, and the time of its request (model/spec_time.py).
+
+    reruns: it also runs a completed job again. Only a stack's deploy asks for that, after a restore.
+    """
 
     generation: int
     spec_ms: int
+    reruns: bool = False
+
+    def reruns_after(self, generation: int) -> bool:
+        """Whether it runs a job again, in a later generation than this one of the workload's record.
+
+        A new record has 0, as after an adoption, which must not repeat an old request.
+        """
+        return self.reruns and 0 < generation < self.generation

@@ -202,6 +202,7 @@ class SpecCatalog:
         deploy: Deploy | None = None,
         outside: Revision | None = None,
         restart: bool = False,
+        rerun: bool = False,
         stopped: Stop | None = None,
         delivery: Delivery | None = None,
         term: int | None = None,
@@ -212,7 +213,8 @@ class SpecCatalog:
         generation `only`. Calls for one key are serialised, so they do not conflict with each other.
         A workload keeps its `owner` until it is freed. Users' requests have no `term`.
         `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
-        `restart` makes the generation replace all replicas. `stopped` applies unless the object is stopped already.
+        `restart` makes the generation replace all replicas, and `rerun` also those that have completed.
+        `stopped` applies unless the object is stopped already.
         A stack keeps its last `delivery` until it is deleted or freed.
         """
         _parsed = await _parse([spec])  # the reference keeps a large spec parsed until this returns
@@ -231,7 +233,9 @@ class SpecCatalog:
             history = await self.extended_history(before, revision)
             owner = owner or (current.owner if current else None)
             document = replace(document, history=history, owner=owner, spec_ms=self._next_ms(before, author))
-            restarted = Restarted(document.generation, document.spec_ms) if restart else document.restarted
+            restarted = (
+                Restarted(document.generation, document.spec_ms, rerun) if restart or rerun else document.restarted
+            )
             document = replace(document, restarted=restarted, stopped=document.stopped or stopped)
             last_delivery = current.delivery if current and not current.removed else None
             document = replace(document, delivery=delivery or last_delivery)

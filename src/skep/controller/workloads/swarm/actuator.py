@@ -219,7 +219,7 @@ class ServiceActuator:
             return STARTED
         workload = self.workload
         is_due = workload.awaits_restart(live) and (workload.is_server or not has_completed(live, tasks))
-        return RESTARTED if is_due else ""
+        return RESTARTED if is_due or workload.awaits_rerun(live) else ""
 
     async def _as_stopped(self, engine: Engine, member: Member) -> Member:
         if self._live is None:  # it has completed, and was removed

@@ -161,6 +161,8 @@ class ServiceBackend:
         engine, hold, formed = await self._reach(cluster)
         if engine is not None and not static and spec.restart.may_complete:
             record = completions.on_swarm(record, (await self._clusters.state(cluster)).id)
+        if asked.restarted and asked.restarted.reruns_after(record.observed_generation):
+            record = completions.forgotten(record)
         owner_probes = None if document.removed else self._owner_probes
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S

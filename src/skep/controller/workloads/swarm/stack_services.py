@@ -527,7 +527,8 @@ class StackServiceActuator(ServiceActuator):
         workload, engine = self._ready()
         live = self._own(found)
         changed = self._differences(live, fingerprint)
-        is_done = is_job(live.spec) and not (changed or is_retry or is_stopped(found.spec))
+        is_asked_to_run = is_retry or is_stopped(found.spec) or workload.awaits_rerun(found)
+        is_done = is_job(live.spec) and not (changed or is_asked_to_run)
         if self._is_deployed_elsewhere(live, changed) or is_done:
             return
         tasks = await engine.tasks({"service": [found.id]})

@@ -91,6 +91,13 @@ class ServiceWorkload:
             return False
         return found.labels.get(RESTART_LABEL) != str(restarted.spec_ms)
 
+    def awaits_rerun(self, found: Service) -> bool:
+        """Whether a deploy has yet to run the job again. An adopted job may lack skep's labels."""
+        restarted = self.restarted
+        if restarted is None or not restarted.reruns_after(self.settled):
+            return False
+        return found.labels.get(RESTART_LABEL) != str(restarted.spec_ms)
+
     def with_restart(self, spec: JsonObject) -> JsonObject:
         """Label a spec with the newest restart. Unless the service has it already, the spec must replace all tasks."""
         if self.restarted is None:
