@@ -13,6 +13,7 @@ from typing import Literal
 from skep.model.databases import Contents
 from skep.model.remarks import Remarked
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferState
+from skep.model.undone_jobs import JobMark, RestoredBackup
 
 
 class StackTransferKind(StrEnum):
@@ -333,6 +334,7 @@ class StoredStackTransfer:
     revision, images: those that ran at the wall time `begun_s`.
     outcome: its state after the clean-up, if it has failed or was cancelled.
     why_dumps_only: why a backup does without its files.
+    restored: the backup that a restore reads, as far as it concerns the stack's jobs.
     """
 
     transfer: StackTransfer
@@ -348,6 +350,7 @@ class StoredStackTransfer:
     images: tuple[tuple[str, str], ...] = ()
     outcome: TransferState | None = None
     why_dumps_only: str = ""
+    restored: RestoredBackup | None = None
     room_bytes: tuple[tuple[str, int], ...] = ()
 
     @property
@@ -403,6 +406,7 @@ class StoredStackTransfers:
 
     lost_with: the ID of the repository of `last_good`, if that is gone.
     unfrozen_due_s: the due time of the last scheduled backup that has stopped the writers that it could not freeze.
+    job_marks: the effects of restores on the stack's jobs. `unmarked` are the backups of those that are yet to count.
     """
 
     stack: str
@@ -413,6 +417,8 @@ class StoredStackTransfers:
     last_proof: StackTransfer | None = None
     lost_with: str = ""
     unfrozen_due_s: float = 0.0
+    job_marks: tuple[JobMark, ...] = ()
+    unmarked: tuple[RestoredBackup, ...] = ()
 
     def named(self, id: str) -> StoredStackTransfer | None:
         return next((stored for stored in self.transfers if stored.transfer.id == id), None)

@@ -126,7 +126,7 @@ class Retentions:
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
         if document is None or policy_of(document) != covered.policy:
             return []
-        named = await kept_builds(self.catalog, document)
+        named = await kept_builds(self.catalog, document) | self.stacks.job_images(covered.name)
         record = self.stacks.of(covered.name)
         keep = covered.policy.keep
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:

@@ -45,6 +45,7 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import RUNS
 from skep.controller.runs.runs import Runs
+from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.controller.status.overview.monitor import OVERVIEW
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.schedule_views import ScheduleViews
@@ -143,6 +144,9 @@ class Core(Feature):
         static = world.static
         clock = world.clock
         self.run_records = RunRecords(self.store)
+        self.undone_jobs = UndoneJobs(
+            catalog, self.observations, self.stack_records, self.run_records, self.pins, clock
+        )
         name = options.controller
         copies = JobBuilder(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
         self.helper_image = HelperImage(self.store, options.backup_image)

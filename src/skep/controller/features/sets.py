@@ -25,7 +25,13 @@ class SetFeature(Feature):
         self._is_shared = core.options.host is not None
         dump_spaces = DumpSpaces(backups.jobs, clock)
         plans = StackTransferPlanner(
-            records, backups.cluster_volumes, backups.policies, backups.stack_volumes, backups.jobs, dump_spaces
+            records,
+            backups.cluster_volumes,
+            backups.policies,
+            backups.stack_volumes,
+            backups.jobs,
+            core.undone_jobs,
+            dump_spaces,
         )
         app_jobs = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known

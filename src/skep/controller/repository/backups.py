@@ -168,11 +168,18 @@ class TransferRecords:
 
     def restored(self, cluster: str) -> dict[str, TransferItem]:
         """By volume, its item in the last kept restore that has filled it."""
+        restores = (stored for stored in self._oldest_first(cluster) if stored.transfer.kind is TransferKind.RESTORE)
+        return {item.volume: item for stored in restores for item in stored.items if item.fill == "pinned"}
+
+    def last_fills(self, cluster: str) -> dict[str, StoredTransfer]:
+        """By volume, the last kept restore or move that has filled it."""
+        kept = self._oldest_first(cluster)
+        return {item.volume: stored for stored in kept for item in stored.items if item.fill == "pinned"}
+
+    def _oldest_first(self, cluster: str) -> list[StoredTransfer]:
         documents = (document for document in self._documents.known.values() if document.cluster == cluster)
         kept = (stored for document in documents for stored in document.transfers)
-        restores = (stored for stored in kept if stored.transfer.kind is TransferKind.RESTORE)
-        oldest_first = sorted(restores, key=lambda stored: stored.transfer.created_s)
-        return {item.volume: item for stored in oldest_first for item in stored.items if item.fill == "pinned"}
+        return sorted(kept, key=lambda stored: stored.transfer.created_s)
 
     # --- Volumes and nodes in use
 

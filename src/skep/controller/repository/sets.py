@@ -54,6 +54,10 @@ class StackTransferRecords:
     def document(self, stack: str) -> StoredStackTransfers:
         return self._documents.known.get(stack) or StoredStackTransfers(stack)
 
+    def job_images(self, stack: str) -> set[str]:
+        """The images that the stack's next backups may record for the jobs that a restore has undone."""
+        return {mark.image for mark in self.document(stack).job_marks if mark.is_undone and mark.image}
+
     def unfinished(self) -> list[StoredStackTransfer]:
         """The transfers that are active, or have something left to remove."""
         documents = self._documents.known.values()

@@ -15,6 +15,7 @@ Read `driver.py` first. The decisions are pure functions in `planner/sets/`; thi
   `dump_spaces.py` measures the disks that a backup's dumps go to.
 - `driver.py` takes each stored transfer to its end. `app_jobs.py` runs its dumps, copies, loads and verifications.
 - `scratch.py` removes its temporary objects, and `sweeps.py` those that a crash or a dead node has left behind.
+- `undone_jobs.py` tracks the one-shot jobs whose work a restore has taken out of the data.
 - `gaps.py` stands apart: it lists what no backup would bring back after the loss of all hosts.
 
 Why the data is safe:

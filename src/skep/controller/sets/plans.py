@@ -17,6 +17,7 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy, unfinished_jobs
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.sets.dump_spaces import DumpSpaces
+from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet, restore_command
@@ -26,6 +27,7 @@ from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
+from skep.model.undone_jobs import RestoredBackup
 from skep.planner.backups import database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
@@ -50,6 +52,7 @@ class StackTransferPlanner:
     policies: gives each stack's backup policy, and the volumes that belong to its sets.
     volumes: plans and starts the volume transfer, which stops the services and saves or fills the real volumes.
     jobs: runs restic.
+    undone_jobs: knows the one-shot jobs whose work the data lacks.
     dump_spaces: measures the volumes whose dumps a backup takes.
     """
 
@@ -58,6 +61,7 @@ class StackTransferPlanner:
     policies: Policies
     volumes: StackVolumes
     jobs: ResticJobs
+    undone_jobs: UndoneJobs
     dump_spaces: DumpSpaces
 
     # --- Stacks
@@ -131,7 +135,8 @@ class StackTransferPlanner:
         data = await self.cluster_volumes.read(stack.cluster, [member.volume for member in stack.members])
         is_deploying = document is not None and _is_deploying(document, revision)
         failed_jobs = await self._failed_jobs(document, revision) if document else {}
-        return StackObservation(stack, data, revision, is_deploying, stopped, failed_jobs)
+        job_images = failed_jobs | await self.undone_jobs.of(stack.name)
+        return StackObservation(stack, data, revision, is_deploying, stopped, job_images)
 
     async def _failed_jobs(self, document: SpecDocument, revision: int) -> dict[str, str]:
         """The last good images of the kept jobs that still have not completed. Swarm may have retried them."""
@@ -186,7 +191,19 @@ class StackTransferPlanner:
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
-        return stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks))
+        return await self._with_undone_jobs(stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks)), backup)
+
+    async def _with_undone_jobs(
+        self, stored: StoredStackTransfer, plan: StackTransferPlanView, backup: BackupSet
+    ) -> Planned:
+        """Give a restore the facts that decide which jobs it undoes, and name these jobs in its plan."""
+        stack = await self.stack(plan.stack, declared=True)
+        filled = stored.items_by_volume
+        is_limited = bool(stored.transfer.selected) or backup.dumps_only or stored.is_rebuild
+        is_partial = is_limited and any(member.volume not in filled for member in stack.members)
+        restored = RestoredBackup(stored.owner, stack.cluster, backup.time_s, tuple(backup.images.items()), is_partial)
+        notes = await self.undone_jobs.notes(stack.name, restored, filled)
+        return replace(stored, restored=restored), replace(plan, remarks=(*plan.remarks, *as_notes(notes)))
 
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""

@@ -19,7 +19,8 @@ class StackObservation:
     data: the Swarm, with the tasks of the services that mount the members.
     revision: the newest generation that has reached a workload. It `is_deploying` until it succeeds or fails.
     stopped: the short names of the services that a user has stopped, or scaled to 0.
-    failed_jobs: by full name, the last good image of each unfinished job that a rollback has kept, or "".
+    job_images: by full name, the image whose work the data has, or "", for each job that a restore has undone or a
+        rollback has kept unfinished.
     """
 
     stack: CoveredStack
@@ -27,7 +28,7 @@ class StackObservation:
     revision: int = 0
     is_deploying: bool = False
     stopped: Collection[str] = ()
-    failed_jobs: Mapping[str, str] = field(default_factory=dict)
+    job_images: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def members_to_save(self) -> list[Member]:
@@ -41,10 +42,10 @@ class StackObservation:
 
     @property
     def images(self) -> Mapping[str, str]:
-        """The image of each service that exists, by its full name. A failed job's would fail a rebuild."""
+        """The image of each service that exists, by its full name. A rebuild runs the jobs with these."""
         live = {service.name: service.spec for service in self.data.services}
         names = (spec.name for spec in self.stack.services.values())
-        images = {name: self.failed_jobs.get(name, image_of(live[name])) for name in names if name in live}
+        images = {name: self.job_images.get(name, image_of(live[name])) for name in names if name in live}
         return {name: unaliased(image) for name, image in images.items() if image}
 
     def is_up(self, service: str) -> bool:
