@@ -87,8 +87,9 @@ def _parse_and_run(arguments: list[str]) -> int:
     except click.ClickException as error:
         if isinstance(error, click.NoSuchOption) and error.ctx and error.option_name == "--server":
             error = _misplaced_server(error.ctx)
-        error.message = with_site_commands(error.message)
-        error.show()
+        usage = io.StringIO()
+        error.show(usage)
+        sys.stderr.write(with_site_commands(usage.getvalue()))
         return error.exit_code
     except click.Abort:
         return INTERRUPTED
