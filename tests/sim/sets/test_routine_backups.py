@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.controller.stacks.reconciler import POLL_S
 from skep.model.restic import HELPER_LABEL
 from skep.planner.sets.dumps_only import PATIENCE_S
 from skep.planner.sets.plans import SMALL_DUMPS_BYTES
@@ -37,6 +38,8 @@ async def test_a_release_drafts_beside_its_dump_and_freezes_after_it(app: Applic
     app.databases.times_s["dump"] = 15
     earlier = freezes(app)
     await app.send()
+    await app.sim.clock.sleep(POLL_S / 2)
+    assert running_steps(app) == ["dump", "volumes"]
     await app.reach("save")
     assert commands(app) == ["backup"]
     assert freezes(app) == earlier

@@ -49,10 +49,9 @@ class ReleaseBackups:
         if deploy.backup_due or (policy and policy.before_release and not deploy.restores):
             failed = await self.requests.failed_release(document)
             if await self._wants_set(document, follows_failure=failed is not None):
-                if deploy.backup_due:
-                    return await self._back_up(document, failed)
-                await self._store(document, replace(deploy, backup_due=True))
-                return Gated(_BACKING_UP)
+                if not deploy.backup_due:
+                    document = await self._store(document, replace(deploy, backup_due=True))
+                return await self._back_up(document, failed)
             if failed or deploy.backup_due:
                 await self._store(document, replace(with_set_of(deploy, failed or deploy), backup_due=False))
         await self._cancel_outdated(document)
@@ -71,8 +70,8 @@ class ReleaseBackups:
             return False
         return deploy.backup_due or await self.requests.needs_set(document)
 
-    async def _store(self, document: SpecDocument, deploy: Deploy) -> None:
-        await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
+    async def _store(self, document: SpecDocument, deploy: Deploy) -> SpecDocument:
+        return await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
 
     async def _cancel_outdated(self, document: SpecDocument) -> None:
         """Cancel the backup that an earlier deploy has started, if it still runs.
