@@ -42,7 +42,7 @@ SKEP_PORT, HAND_PORT = 8081, 8082
 TASKS = ("deploy", "install", "status")
 RELEASES = {"deploy": ("skep", "deploy", "shop", "--yes"), "install": ("skep", "install", "--yes")}
 STATUS_TURNS = 4
-STATUS_RATIO_MAX = 2.0
+STATUS_RATIO_MAX = 1.5
 RELEASE_RATIO_MAX = 1.3
 PAUSE_S = 2.0
 """Longer than the second for which the server reuses an observation."""

@@ -170,6 +170,7 @@ def test_the_folder_loads_no_server_code(host: SshHost, shell: Shell) -> None:
     loaded = re.findall(r"^import '(skep\S*)'", result.err, re.MULTILINE)
     assert (result.code, "skep.installation.managers" in loaded) == (0, True)
     assert not {"skep.model.spec", "skep.model.stack"} & {*loaded}  # they would delay the login
+    assert result.err.index("import 'ssl'") > result.err.index("import 'skep.installation.managers'")
     assert [name for name in loaded if re.match(SERVER_CODE, name)] == []
 
 

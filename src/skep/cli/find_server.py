@@ -8,7 +8,6 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
-from skep.cli.tls_client import TlsClient
 from skep.installation.selection import FOLDER_FLAG, LOCAL_VARIABLES, selected_marker
 from skep.model.errors import NotFoundError, SkepError
 from skep.specs.endpoints import SshTarget, ssh_endpoint
@@ -38,6 +37,8 @@ def installed_server(target: SshTarget) -> SshClient:
 
 def _server(name: str, cert_path: str) -> Client:
     if name.startswith("https://"):
+        from skep.cli.tls_client import TlsClient  # noqa: PLC0415 - the TLS library
+
         return TlsClient(name, cert_path)
     if name.startswith("ssh://"):
         return SshClient(name)

@@ -21,7 +21,7 @@ from skep.cli.errors import CommandError, unreachable
 from skep.cli.terminal_echo import TerminalEcho
 from skep.model import user_text
 from skep.specs.endpoints import WANTED, SshTarget, needs_sudo, ssh_target, without_password
-from skep.system import server_socket
+from skep.system import blocking_http, server_socket
 
 LOGIN_S = 120.0
 """A login may wait for a passphrase or a second factor. sshd allows this long by default."""
@@ -178,6 +178,7 @@ class SshClient(Client):
         Raises OSError. It is an UnusableError if no login has worked yet, because a retry would fail too.
         """
         session = self._current_session()
+        blocking_http.preload()
         if not session.settled.wait(client.NOTICE_S) and not self._is_quiet and (words := session.words()):
             CommandError(f"still logging in to {self.path}:\n{words}").show()  # such as a link to approve the login
         if not session.settled.wait(max(0.0, session.began_s + LOGIN_S - time.monotonic())):

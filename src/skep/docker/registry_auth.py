@@ -10,10 +10,12 @@ from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from skep.model.builds import is_build
-from skep.ports import Clock
+
+if TYPE_CHECKING:  # the laptop needs none of the other ports
+    from skep.ports import Clock
 
 DOCKER_HUB = "https://index.docker.io/v1/"
 """The Docker CLI's credential key for images without a registry host."""
@@ -86,7 +88,7 @@ async def _read(source: str, content: Callable[[], bytes], registry: str) -> Cre
 class Logins:
     """Detects changes to this host's registry logins, because Swarms keep copies. Exposes only hashes."""
 
-    def __init__(self, folder: Path | None, clock: Clock) -> None:
+    def __init__(self, folder: Path | None, clock: "Clock") -> None:
         """Watch the logins in `folder`, the Docker CLI's configuration directory."""
         self._folder = folder
         self._clock = clock

@@ -3,11 +3,14 @@
 A broken connection raises OSError, and a response that is not HTTP raises ResponseError.
 """
 
+# `http.client` brings `email` and `ssl`, a sixth of a command's start. They load during its login: see `preload`.
+# ruff: noqa: PLC0415
+
 import io
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException, HTTPResponse, LineTooLong
+from importlib import import_module
 from socket import socket
 from typing import Any, cast
 
@@ -47,6 +50,11 @@ class Response:
     body: bytes
 
 
+def preload() -> None:
+    """Load the libraries that the first request needs, for a caller that has to wait anyway."""
+    import_module("http.client")
+
+
 def exchange(connection: socket, request: Request, receive: Receive | None = None) -> Response:
     """Send a request, and read its whole response."""
     send(connection, request)
@@ -55,6 +63,8 @@ def exchange(connection: socket, request: Request, receive: Receive | None = Non
 
 def send(connection: socket, request: Request) -> None:
     """Send a request, without waiting for its response."""
+    from http.client import HTTPConnection, HTTPException
+
     http = HTTPConnection("")
     http.sock = _Wire(connection, connection.recv)
     length = {} if request.body is None else {"Content-Length": str(len(request.body))}
@@ -80,6 +90,8 @@ class Stream:
     """
 
     def __init__(self, connection: socket, receive: Receive | None = None) -> None:
+        from http.client import HTTPResponse
+
         self._wire = _Wire(connection, receive or connection.recv)
         self._response = HTTPResponse(cast("socket", self._wire))
         with self._reading(HEAD_BYTES_MAX, _LONG_HEAD):
@@ -110,6 +122,8 @@ class Stream:
     @contextmanager
     def _reading(self, bytes_max: int, too_long: str) -> Iterator[None]:
         """Limit the bytes that the block may read, and convert the errors of `http.client`."""
+        from http.client import HTTPException, LineTooLong
+
         self._wire.bytes_left = bytes_max
         self._wire.too_long = too_long
         try:
