@@ -21,6 +21,9 @@ UNSUPPORTED = "Unsupported"
 CREATED_SOURCES = "CreatedSources"
 """A key of `engine_only`, with the targets of the bind mounts whose missing source a plain Engine creates."""
 
+START_PERIOD_S = 300
+"""The `start_period` that `x-skep.compose` supplies."""
+
 KEEPALIVE = {"net.ipv4.tcp_keepalive_time": "600"}
 """The sysctl that keeps idle connections open. IPVS, which is behind a service's address, forgets them after 900 s."""
 
@@ -61,6 +64,7 @@ class ServiceOptions:
     hidden: the texts in its commands and labels that come from an encrypted `.env`. They are hidden like variables.
     compose: its file has `x-skep.compose`, and so was read by Compose's rules.
     image_check: it has a domain, and relies on the `HEALTHCHECK` of its built image.
+    own_start_period: its file writes a `start_period` that equals the default, so the body cannot tell them apart.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -91,6 +95,7 @@ class ServiceOptions:
     hidden: tuple[str, ...] = field(default=(), repr=False)
     compose: bool = False
     image_check: bool = False
+    own_start_period: bool = False
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -200,6 +200,7 @@ class Observed:
     heard_s: how long skep has been observing the object, ignoring short outages.
     deployed_elsewhere: a message if another tool has taken over a stack's service.
     failing_check: a message if a container of a service has been waiting for its health check for a while.
+    has_check_failed: that wait has lasted long enough to fail the release.
     images_missing: a message if some `Images` of a group cannot be copied to its machines.
     promotable: hosts of a managers' group that are still workers. They are no members yet.
     awaited: listed hosts that another group has to hand over first, each with that group.
@@ -218,6 +219,7 @@ class Observed:
     heard_s: float = math.inf
     deployed_elsewhere: str = ""
     failing_check: str = field(default="", kw_only=True)
+    has_check_failed: bool = field(default=False, kw_only=True)
     images_missing: str = ""
     promotable: frozenset[str] = frozenset()
     awaited: tuple[tuple[str, str], ...] = ()

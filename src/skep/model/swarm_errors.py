@@ -31,11 +31,22 @@ _NODE_FAULTS = ("No such container", "node no longer meets constraints")
 
 _EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
 
+_NO_PROGRAM = re.compile(
+    r"^\S*sh: (line )?(\d+: )?\S+: (command )?not found$"
+    r'|exec: "[^"]+": (executable file not found|stat \S+: no such file)'
+)
+"""The errors of shells and of runc. The exit code tells nothing, because most checks end with `|| exit 1`."""
+
 STOPPED_CODE = 143
 """The exit code after SIGTERM."""
 
 NODE_DIED_CODE = 255
 """The exit code of containers that died with their engine."""
+
+
+def lacks_program(check_output: str) -> bool:
+    """Whether the output of a health check says only that its program was not found."""
+    return bool(_NO_PROGRAM.search(check_output))
 
 
 def exit_code(error: str) -> int | None:

@@ -87,6 +87,7 @@ class OptionsPart(Properties):
     hidden: tuple[str, ...] = ()
     compose: bool = False
     image_check: bool = False
+    own_start_period: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

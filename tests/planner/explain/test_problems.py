@@ -48,7 +48,7 @@ def documented_reasons() -> set[str]:
 def test_every_reason_has_a_rule() -> None:
     """Some reasons only ever accompany another one."""
     reasons = documented_reasons() | set(NoteKind)
-    accompanying = {"MinimumReplicasUnavailable", "BackingOff", "CheckFailing", "SpecRestored"}
+    accompanying = {"MinimumReplicasUnavailable", "BackingOff", "CheckFailing", "CheckFailed", "SpecRestored"}
     assert reasons - RULES.keys() - SIDE_RULES.keys() == accompanying
 
 

@@ -90,6 +90,12 @@ class Shop:
     def containers(self) -> set[str]:
         return {task.id for task in self.swarm.services.named("shop_web").tasks if task.live}
 
+    def now_s(self) -> float:
+        async def read() -> float:
+            return self.sim.clock.wall_s()
+
+        return self.laptop.run(read())
+
     def migrations(self) -> int:
         return len(self.swarm.services.named("shop_migrate").tasks)
 
@@ -229,6 +235,35 @@ def test_a_first_deploy_that_never_gets_healthy_ends_before_the_install(shop: Sh
     assert "the health check of a new container still fails" in shop.failure("sick")
     shop.sleep(700)
     assert shop.results() == ["failed"]
+
+
+NO_CURL = "/bin/sh: 1: curl: not found"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("check", "output", "after_s"),
+    [
+        ({"test": "curl localhost || false"}, NO_CURL, 30),
+        ({"test": "curl localhost"}, "404: not found", 300),
+        ({"test": "curl localhost || wget -q localhost"}, NO_CURL, 300),
+        ({"test": "curl localhost", "start_period": "5m"}, NO_CURL, 390),
+        ({"test": "curl localhost", "start_period": "10s"}, NO_CURL, 100),
+    ],
+)
+def test_only_a_supplied_start_period_is_a_limit(shop: Shop, check: dict[str, str], output: str, after_s: int) -> None:
+    shop.top["x-skep"] = {"compose": True}
+    shop.web["healthcheck"] = check
+    shop.swarm.services.unhealthy_images["shop:sick"] = output
+    shop.release("1")
+    began_s = shop.now_s()
+    shop.write("sick")
+    changes = shop.laptop.post("/v1/apply", {"files": files_of(shop.laptop.read())})
+    with pytest.raises(CommandError, match="DeployFailed"):
+        report_changes(shop.laptop, changes, True, WAIT_S, "table")
+    assert after_s <= shop.now_s() - began_s < after_s + 10
+    shop.command("rollback")
+    assert shop.results() == ["succeeded", "failed", "succeeded"]
 
 
 # --- Rollbacks by hand

@@ -22,6 +22,13 @@ def without_compose_key(stack: FolderStack) -> FolderStack:
     return _with_contents(stack, replace(contents, services=services))
 
 
+def without_own_start_periods(stack: FolderStack) -> FolderStack:
+    """The stack for a server before 0.7, which treats all start periods alike."""
+    contents = stack.spec.contents
+    services = tuple(replace(one, options=replace(one.options, own_start_period=False)) for one in contents.services)
+    return _with_contents(stack, replace(contents, services=services))
+
+
 def without_new_defaults(stack: FolderStack) -> FolderStack:
     """The stack for a server before 0.6, which lacks the new defaults, `frozen` and `auto`."""
     contents = stack.spec.contents

@@ -20,6 +20,7 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.explain.messages import (
+    CHECK_FAILED,
     CHECK_FAILING,
     DEPLOYED_ELSEWHERE,
     HALTED,
@@ -199,7 +200,8 @@ def _failing_check(observed: Observed, stated: Iterable[Condition]) -> list[Cond
     """The wait for a health check, unless the object has another reason to wait."""
     if not observed.failing_check or any(condition.type is ConditionType.WAITING for condition in stated):
         return []
-    return [Condition(ConditionType.WAITING, True, CHECK_FAILING, observed.failing_check)]
+    reason = CHECK_FAILED if observed.has_check_failed else CHECK_FAILING
+    return [Condition(ConditionType.WAITING, True, reason, observed.failing_check)]
 
 
 def _is_torn_down(desired: Desired, ledger: Ledger) -> bool:

@@ -78,6 +78,7 @@ STOPPING = "Stopping"
 STOPPED = "Stopped"
 HALTED = "Halted"
 
+CHECK_FAILED = "CheckFailed"
 CHECK_FAILING = "CheckFailing"
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""

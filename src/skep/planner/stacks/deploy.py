@@ -13,7 +13,7 @@ from skep.model.phrases import SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView
-from skep.planner.explain.messages import CHECK_FAILING, DEPLOYED_ELSEWHERE, HALTED, STOPPED, EventText
+from skep.planner.explain.messages import CHECK_FAILED, CHECK_FAILING, DEPLOYED_ELSEWHERE, HALTED, STOPPED, EventText
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
@@ -364,7 +364,7 @@ def _errors(view: KeyView, written_s: float, wall_s: float) -> Iterator[str]:
         )
         lasted_s = wall_s - max(condition.since_s, written_s)
         is_overdue = condition.type in TOLERATED_S and not view.converged and lasted_s >= TOLERATED_S[condition.type]
-        if has_stopped or is_overdue or condition.type is ConditionType.ROLLED_BACK:
+        if has_stopped or is_overdue or condition.type is ConditionType.ROLLED_BACK or condition.reason == CHECK_FAILED:
             yield without_advice(condition.message) or condition.reason
 
 

@@ -8,6 +8,7 @@ from skep.specs.compose import backups, domains, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
 from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
+from skep.specs.compose.swarm_defaults import OWN_START_PERIOD
 
 
 def _labels(word: str) -> str:
@@ -52,6 +53,7 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
         backups=backups.policies(mounted, namespace),
         whiles=backups.whiles(mounted, namespace),
         compose=namespace.report.has_compose_key,
+        own_start_period=OWN_START_PERIOD in service,
     )
     options = dumps.with_commands(options, service, mounted, namespace)
     options = dumps.with_database(options, service, body, namespace)

@@ -4,15 +4,18 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping
 
-from skep.model.stack import KEEPALIVE
+from skep.model.stack import KEEPALIVE, START_PERIOD_S
 from skep.specs.compose.bodies import Namespace, has_job_mode, has_several_tasks
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.report import Report
 from skep.specs.compose.scalars import NANO
 from skep.specs.compose.shapes import EXTENSION, Section
 
-_SLOW_START = {"start_period": 300 * NANO, "start_interval": 2 * NANO}
+_SLOW_START = {"start_period": START_PERIOD_S * NANO, "start_interval": 2 * NANO}
 """Swarm kills an unhealthy container, and hides a new one until its first check. Only both keys bring that forward."""
+
+OWN_START_PERIOD = "own start period"
+"""The key that marks a service for `ServiceOptions.own_start_period`. No file can write it."""
 
 _TIMEZONE_FILE = "/etc/timezone"
 """Debian 13 lacks it, and a Swarm starts no container whose bind mount has no source."""
@@ -40,6 +43,8 @@ def add_swarm_defaults(namespace: Namespace, awaited: Collection[str]) -> None:
             _fill(service, "sysctls", KEEPALIVE)
         if not report.compose_defaults.adapts_containers:
             continue
+        if service.section("healthcheck").get("start_period") == _SLOW_START["start_period"]:
+            service[OWN_START_PERIOD] = True
         if name not in awaited and _gets_slow_start(service):
             _fill(service, "healthcheck", _SLOW_START)
         if "volumes" in service:

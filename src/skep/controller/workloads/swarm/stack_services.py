@@ -29,7 +29,7 @@ from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, revives, service_named
 from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_up_names, released_fields
-from skep.controller.workloads.swarm.failing_checks import FailingChecks
+from skep.controller.workloads.swarm.failing_checks import FailingCheck, FailingChecks, longest_starting
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
@@ -45,6 +45,7 @@ from skep.model.service_stop import is_stopped
 from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.spec_time import spec_ms_of, time_label
+from skep.model.stack import START_PERIOD_S
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Member, Observed, Phase, Record
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.members import PROVEN_S
@@ -186,6 +187,7 @@ class ServiceDeploy:
     orphaned: the service has left the stack file, so it is not created again.
     was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
     goes_back: the stack returns the service to an earlier spec.
+    limits_start: skep fails the deploy for a health check, instead of leaving that to Docker's retries.
     """
 
     spec: JsonObject = field(repr=False)
@@ -200,6 +202,7 @@ class ServiceDeploy:
     client_login_hash: str
     was_seen: bool = False
     goes_back: bool = False
+    limits_start: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +248,7 @@ class StackServices:
             client_login=client_login,
             client_login_hash=self._hash(client_login),
             goes_back=_goes_back(document),
+            limits_start=_limits_start(spec, stack),
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
@@ -297,6 +301,15 @@ class StackServices:
 def _goes_back(document: SpecDocument) -> bool:
     """Whether the stack has returned the workload to an earlier spec, together with its image."""
     return document.owner is not None and document.owner.image is not None
+
+
+def _limits_start(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
+    """Whether the stack's deploy is unfinished, and skep has supplied the service's `start_period`."""
+    if stack is None or stack.fault or current_deploy(stack).succeeded or spec.health_check is None:
+        return False
+    options = origin_of(spec).options
+    has_defaults = options.compose and stack_of(stack.spec).contents.defaults.adapts_containers
+    return has_defaults and spec.health_check.start_period_s == START_PERIOD_S and not options.own_start_period
 
 
 def _for_stack(desired: Desired, spec: WorkloadSpec) -> Desired:
@@ -420,8 +433,16 @@ class StackServiceActuator(ServiceActuator):
             RENEWED: self._wants_renewal(found, tasks, counts),
         }
         drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
-        check = await self._failing_checks.describe(self.workload, engine, tasks)
-        return Observed((self._identified(replace(member, drift=drift), found),), failing_check=check)
+        member = self._identified(replace(member, drift=drift), found)
+        check = await self._failing_check(engine, found, tasks)
+        return Observed((member,), failing_check=check.text, has_check_failed=check.is_final)
+
+    async def _failing_check(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> FailingCheck:
+        """The check that holds up the service. Only this release's task is judged, and by the leader's own clock."""
+        task = longest_starting(tasks)
+        is_judged = self._deploy.limits_start and self._deploy.delivered
+        judged = task.id if task and is_judged and task.template == found.template else ""
+        return await self._failing_checks.describe(self.workload, engine, task, self._elapsed_s("check", judged))
 
     def _counted_member(self, found: Service, counts: TaskCounts, fingerprint: str) -> Member:
         """The service as an up-to-date member."""
