@@ -671,6 +671,8 @@ class Deploy:
     blameless: it has failed for a silent domain that it may not have caused, and is not rolled back.
     cannot_undo: the reason why its failure was not rolled back, if that was asked for. The decision is final.
     kept_jobs: the jobs that a rollback leaves alone, whatever their result. Once it has succeeded, the unfinished ones.
+    changes_services: its plan creates, changes or removes a service.
+    reruns: the jobs that it runs even if they are unchanged, because a restore has undone them.
     """
 
     succeeded: bool = False
@@ -695,6 +697,8 @@ class Deploy:
     later_set_id: str = ""
     cannot_undo: str = ""
     kept_jobs: tuple[str, ...] = ()
+    changes_services: bool = False
+    reruns: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

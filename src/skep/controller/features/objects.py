@@ -147,7 +147,15 @@ class Objects:
         )
         core.stack_records.listeners.append(lambda stack: world.wakeups.wake(Key(Kind.STACK, stack)))
         is_closed = StartingReplicas(core.replicas, core.node_engines, world.clock).is_closed
-        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records, is_closed)
+        core.run_records.listeners.append(self._wake_stack_of_run)
+        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.undone_jobs, is_closed)
+
+    def _wake_stack_of_run(self, workload: str) -> None:
+        """Wake the workload's stack if it has undone jobs, since a successful run ends a mark."""
+        core = self._core
+        runs = core.run_records.known(workload)
+        if runs and core.stack_records.document(runs.stack).job_marks:
+            core.world.wakeups.wake(Key(Kind.STACK, runs.stack))
 
     def _group_backend(self, term: int) -> Backend:
         core = self._core

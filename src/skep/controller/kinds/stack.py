@@ -12,9 +12,9 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
+from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import IsClosed
 from skep.controller.stacks.images import StackImages
@@ -95,7 +95,7 @@ class StackKind(KindHandler):
         status: Status,
         logs: WorkloadLogs,
         pause: SitePause,
-        transfers: StackTransferRecords,
+        undone_jobs: UndoneJobs,
         is_closed: IsClosed,
     ) -> None:
         self._parts = parts
@@ -112,8 +112,9 @@ class StackKind(KindHandler):
             self._redeploy_reasons,
             pause,
             StackRisks(parts.checks.risks, services),
+            undone_jobs,
         )
-        self._transfers = transfers
+        self._undone_jobs = undone_jobs
         self._is_closed = is_closed
         self.gates: list[Gate] = []
         self.trials = Trials(parts.catalog, parts.observations, status.spec_changed, parts.clock)
@@ -137,8 +138,9 @@ class StackKind(KindHandler):
             status.spec_changed,
             self._logs.keep_last_failure,
             check_rollback,
-            self._transfers.of,
+            self._undone_jobs.records.of,
             lambda key: tasks_of(parts.observations.seen(key)),
+            self._undone_jobs,
             self._is_closed,
         )
         self._reconciler = StackReconciler(

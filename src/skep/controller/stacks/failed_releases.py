@@ -37,7 +37,9 @@ def release_of(document: SpecDocument, cluster: str, images: Collection[ServiceI
     ran = {image.service: image.identity for image in last.deploy.images}
     moved = {image.service for image in images if ran.get(image.service, image.identity) != image.identity}
     retried = {*last.deploy.failed_later, *last.deploy.kept_jobs}
-    return Release(wanted_workloads(last.spec, cluster), since, moved | retried)
+    deploys = (revision.deploy for revision in _revisions_since(document, last) if revision.deploy)
+    reruns = {job for deploy in deploys for job in deploy.reruns}
+    return Release(wanted_workloads(last.spec, cluster), since, moved | retried | reruns)
 
 
 def _revisions_since(document: SpecDocument, last: Revision | None) -> list[Revision]:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from skep.controller.repository.stack_history import since_deletion
 from skep.controller.stacks.network_changes import left_network_warnings
 from skep.controller.stacks.objects import contents_of
-from skep.controller.stacks.rollbacks import kept_job_warnings, rollback_remarks
+from skep.controller.stacks.rollbacks import rollback_remarks
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -27,7 +27,6 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
         *routing_notes(survey),
         *left_network_warnings(survey),
         *rollback_remarks(survey),
-        *kept_job_warnings(survey, services),
         *lan_notes(survey.spec.contents.services),
         *_open_ports(survey, services),
     ]

@@ -22,9 +22,11 @@ from skep.controller.repository.revisions import attribution, is_automatic, paus
 from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, differs, good_releases, stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
+from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import DatabaseStarts, IsClosed
 from skep.controller.stacks.failed_releases import asks_for_rollback, obstacle_of, release_of, serving_spec
+from skep.controller.stacks.reruns import reruns_of, waiting_for_reruns
 from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.views import with_services
@@ -39,6 +41,7 @@ from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
+from skep.planner.sets.undone_jobs import undone_note
 from skep.planner.stacks.before_release import saved_note, settles_data
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
@@ -96,6 +99,7 @@ class WorkloadAccess:
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
     transfers: Callable[[str], StackTransferRecord]
     tasks: Callable[[Key], Sequence[Task]]
+    undone_jobs: UndoneJobs
     is_closed: IsClosed
 
 
@@ -126,10 +130,11 @@ def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, .
 
 
 def _is_untried(workload: SpecDocument, record: Record) -> bool:
-    """Whether the workload is stopped, and its newest template has never run."""
+    """Whether the workload is stopped, and its newest template has never run, or has yet to run again."""
     if workload.fault or not stopped_by(workload):
         return False
-    return not record.settled or has_unsettled_template(workload, record)
+    awaits_rerun = workload.restarted is not None and workload.restarted.reruns_after(record.settled)
+    return awaits_rerun or not record.settled or has_unsettled_template(workload, record)
 
 
 def _was_killed(tasks: Sequence[Task], stack: SpecDocument) -> bool:
@@ -209,6 +214,7 @@ class StackReconciler:
         record = await self._with_cluster(document, record, check)
         document = await self._clear_data_note(document)
         document = await self._pass_gates(document, record, check)
+        document = await self._choose_reruns(document)
         facts = await self._facts(document, record, check.cluster, check.facts)
         has_services = facts.services or (facts.prune and facts.cluster.unmanaged)
         if document.removed and not (has_services or facts.cluster.hold):
@@ -353,6 +359,25 @@ class StackReconciler:
         deploy = replace(current_deploy(document), held=gated.failure)
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
+    async def _choose_reruns(self, document: SpecDocument) -> SpecDocument:
+        """Store the undone jobs, and those that the deploy runs again. A restore may end while a gate is closed."""
+        stack = document.key.name
+        deploy = current_deploy(document)
+        await self._workloads.undone_jobs.store(stack)
+        undone = await self._workloads.undone_jobs.of(stack)
+        reruns = reruns_of(document, await self.owned.of(stack), undone) if undone or deploy.reruns else ()
+        if reruns == deploy.reruns:
+            return document
+        return await self._catalog.set_deploy(document, replace(deploy, reruns=reruns), self._records.term)
+
+    async def _jobs_note(self, document: SpecDocument) -> str:
+        """Name the undone jobs. A user must not start one that the deploy is about to run."""
+        stack = document.key.name
+        deploy = current_deploy(document)
+        reruns = () if deploy.succeeded or deploy.failed else deploy.reruns
+        undone = await self._workloads.undone_jobs.of(stack)
+        return undone_note(job for job in undone if job.removeprefix(f"{stack}_") not in reruns)
+
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         """Collect the planner's inputs from the stack's workloads. Calls no engine."""
         owned = await self.owned.of(document.key.name)
@@ -363,7 +388,7 @@ class StackReconciler:
             one.vanished == workload.generation for workload, one in await self._written_workloads(document)
         )
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
-        services = await self.owned.facts(document, cluster, owned, views)
+        services = waiting_for_reruns(document, await self.owned.facts(document, cluster, owned, views))
         killed = {name for name, one in owned.items() if _was_killed(self._workloads.tasks(one.key), document)}
         services = tuple(replace(one, was_killed=True) if one.name in killed else one for one in services)
         generation, gated = self._gated.get(document.key, (0, OPEN))
@@ -371,6 +396,7 @@ class StackReconciler:
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
             data_note=deploy.data_note,
             backup_note=saved_note(deploy),
+            jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
@@ -481,6 +507,7 @@ class StackReconciler:
             again=True,
             resolve=image is not None or (resolves and not deploy.restores),
             owner=StackOwner(document.key.name, document.generation, image, created_in),
+            rerun=service in deploy.reruns,
             stopped=document.stopped,
             term=self._records.term,
         )

@@ -21,6 +21,7 @@ from skep.controller.repository.stack_history import (
     summary,
 )
 from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads_of
+from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
@@ -31,6 +32,7 @@ from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.plan_remarks import cluster_remarks, survey_remarks
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
+from skep.controller.stacks.reruns import changes_services, planned_reruns, skipped_job_warnings, with_reruns
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
@@ -111,6 +113,7 @@ class StackRequests:
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
     pause: SitePause
     risks: StackRisks
+    undone_jobs: UndoneJobs
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""
@@ -248,6 +251,7 @@ class StackRequests:
             if any(own.field == "Defaults" for own in plan.fields):
                 changes += ("new defaults",)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
+            deploy = replace(deploy, changes_services=changes_services(plan.stack.services if plan.stack else ()))
             mark = options.marks.get(spec.name)
             delivery = None
             if mark:
@@ -303,6 +307,9 @@ class StackRequests:
             is_new = current_deploy(before).succeeded
             if not is_new:
                 notes.append(Remark(f"generation {before.generation} is still being deployed"))
+        undone = await self.undone_jobs.of(spec.name)
+        services = with_reruns(survey, services, undone)
+        notes += skipped_job_warnings(survey, services, undone)
         backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, None)
         if note:
             notes.append(note)
@@ -347,7 +354,7 @@ class StackRequests:
     async def _at_risk(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages
     ) -> list[str]:
-        """The services whose new images could change the data of the stack's set.
+        """The services whose new images could change the data of the stack's set, and the jobs that run again.
 
         A tag that could not be looked up counts, since the registry may answer the deploy's next lookup.
         """
@@ -359,7 +366,8 @@ class StackRequests:
         unknown = (
             name for name in images.failed if name in survey.services and "@" in image_of(survey.services[name].spec)
         )
-        return sorted({*changed_images(services, survey.workloads, own), *unknown})
+        reruns = planned_reruns(survey, services, await self.undone_jobs.of(survey.spec.name))
+        return sorted({*changed_images(services, survey.workloads, own), *unknown, *reruns})
 
     async def _backup_scope(self, survey: StackSurvey) -> BackupScope:
         """Work out what a set before this release would hold and stop.

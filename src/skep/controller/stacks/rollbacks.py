@@ -118,7 +118,10 @@ def rollback_remarks(survey: StackSurvey) -> Iterator[Remark]:
 
 
 def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) -> Iterator[Remark]:
-    """Warn of the completed jobs that the first deploy after a rollback skips. A restore may have undone their work."""
+    """Warn of the completed jobs that the first deploy after a rollback skips.
+
+    skep knows the jobs that a stack's restore has undone, but users can also restore a volume, or load their own dump.
+    """
     before = survey.before
     if survey.rollback or before is None or before.fault or not (rollback := current_deploy(before)).restores:
         return
@@ -128,7 +131,7 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
     unfinished = rollback.kept_jobs if rollback.succeeded else ()
     for job in (job for job in _kept_jobs(before, workloads) if job not in unfinished):
         yield Remark.warning(
-            f"first run `skep job run {prefix}{job} --wait` if you have restored data from before its last run: "
+            f"first run `skep job run {prefix}{job} --wait` if you have restored older data by hand: "
             f"the job {job} does not run again, because the rollback has kept it and it is unchanged"
         )
 

@@ -311,6 +311,9 @@ SIDE_RULES = {
         "skep stack history {name}",
         "",
     ),
+    "JobsUndone": Rule(
+        NEVER, "a restore has undone jobs", "The next release runs those that a service waits for.", next=""
+    ),
     "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
     "RemovedElsewhere": Rule(
         AT_ONCE,
@@ -492,7 +495,8 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
     for reason in sorted(
-        stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
+        stated.keys()
+        & {"Orphaned", "JobsUndone", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns"}):

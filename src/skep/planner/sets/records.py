@@ -55,6 +55,8 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
         seen[category] += 1
         if seen[category] <= KEPT or stored.is_unfinished:
             kept.append(stored)
+    if new.restored:
+        document = replace(document, unmarked=(*document.unmarked, new.restored))
     due_s = max(last_due_s(document, kind), new.transfer.due_s)
     return with_due(replace(document, transfers=tuple(kept)), kind, due_s)
 

@@ -20,6 +20,7 @@ REMOVED_ELSEWHERE = "RemovedElsewhere"
 STACK_REMOVED = "StackRemoved"
 PREPARING = "Preparing"
 DEPLOY_HELD = "DeployHeld"
+JOBS_UNDONE = "JobsUndone"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
@@ -172,6 +173,7 @@ class StackFacts:
     vanished: the reason to wait if another tool has removed all of them at once.
     data_note: as in `Deploy`.
     backup_note: names the backup from before the release, or says that there is none.
+    jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
     """
 
@@ -192,6 +194,7 @@ class StackFacts:
     gated: Gated = OPEN
     data_note: str = ""
     backup_note: str = ""
+    jobs_note: str = ""
     trial: Trial = Trial()
     closed_databases: frozenset[str] = frozenset()
 
@@ -505,6 +508,8 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     if facts.data_note:
         kind = ConditionType.DATA_NOT_ROLLED_BACK
         yield Condition(kind, True, kind.value, facts.data_note)
+    if facts.jobs_note:
+        yield Condition(ConditionType.DRIFTED, True, JOBS_UNDONE, facts.jobs_note)
     yield from _restored_conditions(facts)
     if facts.undone:
         yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
