@@ -99,3 +99,12 @@ def test_swarm_still_rolls_a_failed_release_back(skep: ProxiedSkep, tmp_path: Pa
     eventually(lambda: writers.log("shop"), REPLACED_ONCE, poll_s=1)
     skep.run("stack", "rollback", "shop", *WAIT)
     assert writers.log("shop") == REPLACED_ONCE
+
+
+def test_the_old_writer_returns_if_swarm_refuses_the_release(skep: ProxiedSkep, tmp_path: Path) -> None:
+    writers = Writers(skep, tmp_path)
+    writers.deploy("shop")
+    skep.run("wait", "stack/shop")
+    writers.deploy("shop", hostname="{{.Unknown}}")
+    assert "Unknown" in skep.call("wait", "stack/shop").stderr
+    eventually(lambda: writers.log("shop"), REPLACED_ONCE, poll_s=1)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.model.errors import RejectedError
 from skep.model.images import unaliased
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
@@ -173,3 +174,21 @@ def test_a_workloads_failed_release_is_undone(updating):
         assert "non-zero exit (1)" in str((await shop.core.status.view(NOTES)).conditions)
 
     with_database(test)()
+
+
+@pytest.mark.slow
+@with_database
+async def test_a_refused_release_brings_a_slow_writer_back(shop):
+    def refuse_new_image(name, version, spec, login):
+        if "web:2" in str(spec):
+            raise RejectedError("port 80 is already in use")
+        update(name, version, spec, login)
+
+    await deploy_writer(shop, stop_s=5)
+    update = shop.swarm.services.update
+    shop.swarm.services.update = refuse_new_image
+    await release(shop)
+    await watch(shop, 20)
+    assert images(shop, "shop_db") == ["web:1"]
+    conditions = {one.reason: one.message for one in (await shop.core.status.view(SHOP)).conditions}
+    assert "port 80" in conditions["DeployFailed"]

@@ -74,6 +74,7 @@ from skep.planner.render.service_spec import (
 from skep.planner.volumes.pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.service_updates import send_removal, send_update
+from skep.specs.hidden_values import HiddenValues
 
 CATCH_UP_S = 10.0
 """How long a service may have the wrong number of tasks before skep intervenes. Updates cause that briefly."""
@@ -345,7 +346,7 @@ class ServiceActuator:
             member = _as_undone(member, found.labels[UNDONE_LABEL], desired.fingerprint)
         # Hide the errors of an earlier release, unless Swarm has just rolled back to it.
         is_earlier = desired.fingerprint not in ("", member.fingerprint)
-        is_lifted = UNDONE_LABEL in found.labels and workload.has_sent(desired.fingerprint)  # see `handover.py`
+        is_lifted = UNDONE_LABEL in found.labels and service_spec.writes_to_data(workload.spec)  # see `handover.py`
         is_rolled_back = is_lifted or found.update_state.startswith("rollback")
         if is_earlier and (workload.is_asked_anew or not is_rolled_back):
             member = replace(member, detail="", trouble=None)
@@ -792,6 +793,11 @@ class ServiceActuator:
                 raise
             await send_removal(engine, found, self._clock)
             await self._create(with_nodes_allowed(spec, excluded_nodes(spec)), advance)
+            return
+        except RejectedError as error:
+            if workload.spec.restart.once or not handover.is_waiting(found):
+                raise
+            await handover.give_up(engine, found, HiddenValues.of(workload.spec).removed_from(str(error)))
             return
         if is_sent and is_repair and workload.returning_drift:
             undone = stack_service.field_views(stack_service.differences(found.spec, spec, {}))

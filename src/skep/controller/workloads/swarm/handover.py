@@ -18,7 +18,7 @@ from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node, Service, Task, 
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL, written_mounts
-from skep.model.service_stop import SAFE_GRACE_S, is_stopped, with_bar, without_bar
+from skep.model.service_stop import SAFE_GRACE_S, is_stopped, wants_tasks, with_bar, without_bar
 from skep.model.service_update import replaces_tasks
 from skep.model.volumes import is_single
 from skep.planner.render.constraints import node_meets
@@ -67,8 +67,18 @@ async def repair(manager: Engine, live: Service, why: str) -> None:
     tasks = await manager.tasks({"service": [live.id]})
     await make_way(manager, live, tasks, without_bar(live.spec), may_rerun=True)
     if has_failed(live):
-        spec = undo_spec(live.spec, without_bar(live.spec), why, stops_first=True)
-        await send_update(manager, live, spec, may_rerun=True, tasks=tasks)
+        await give_up(manager, live, why)
+
+
+def is_waiting(live: Service) -> bool:
+    """Whether the service is barred, and has a pending replica. A user's stop leaves none."""
+    return is_stopped(live.spec) and wants_tasks(live.spec)
+
+
+async def give_up(manager: Engine, live: Service, why: str) -> None:
+    """Start the barred template again, and record why the release has failed."""
+    spec = undo_spec(live.spec, without_bar(live.spec), why, stops_first=True)
+    await send_update(manager, live, spec, may_rerun=True)
 
 
 def _writes(service: Service) -> bool:

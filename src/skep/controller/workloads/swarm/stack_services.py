@@ -472,7 +472,8 @@ class StackServiceActuator(ServiceActuator):
         """Mark the member as outdated or foreign according to its labels, and hide errors of earlier releases."""
         workload = self.workload
         applied = found.labels.get(FINGERPRINT_LABEL, "") if found.labels.get(UID_LABEL) == workload.owner.uid else ""
-        if applied != member.fingerprint and not self._deploy.delivered:
+        is_undone = UNDONE_LABEL in found.labels and not workload.is_asked_anew
+        if applied != member.fingerprint and not (self._deploy.delivered or is_undone):
             member = replace(member, detail="", trouble=None)
         is_ours = workload.owner.owns(found) or self._deploy.delivered or (self._deploy.claimed and is_job(found.spec))
         return replace(member, fingerprint=applied, foreign=not is_ours)
