@@ -82,19 +82,27 @@ select statement from (
 """
 """Writes the owner, grants and settings of `postgres` and `template1`, which `pg_dumpall` has only with `--clean`."""
 
+_ODDITIES = """
+select kind, translate(string_agg(distinct name, ', '), chr(10), ' ') from (
+    select 'closed'::text, datname::text from pg_database where not datallowconn and datname <> 'template0'
+    union all select 'setting', name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
+    union all select 'space', spcname::text from pg_tablespace where oid >= 16384
+    union all select 'subscription', subname::text from pg_subscription
+) found (kind, name) group by kind
+"""
+"""Lists the objects that a dump would lack, with a line for each kind. A query for each would cost a login."""
+
 DUMP = rf"""
 export PGDATABASE=postgres
-sql -c '' 2>/dev/null || PGDATABASE=template1
-is_super=$(sql -c 'show is_superuser') ||
+is_super=$(sql -c 'show is_superuser' 2>/dev/null) || PGDATABASE=template1
+[ -n "$is_super" ] || is_super=$(sql -c 'show is_superuser') ||
     die "the dump logs in with the service's POSTGRES_USER and POSTGRES_PASSWORD, which must be those of the database"
 [ "$is_super" = on ] || die "the dump needs a superuser, and the role in POSTGRES_USER is none"
-names() {{ sql -c "select string_agg(distinct name::text, ', ') from ($1) found (name)"; }}
-closed=$(names "select datname from pg_database where not datallowconn and datname <> 'template0'") || exit
+oddities=$(sql -c "{_ODDITIES}") || exit
+names() {{ printf '%s\n' "$oddities" | LC_ALL=C sed -n "s/^$1|//p"; }}
+closed=$(names closed) || exit
 [ -z "$closed" ] || die "the dump would lack these databases, which allow no connections: $closed." \
     'Drop them, or run ALTER DATABASE with ALLOW_CONNECTIONS true'
-settings=$(names "select name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'") &&
-    spaces=$(names 'select spcname from pg_tablespace where oid >= 16384') &&
-    subscriptions=$(names 'select subname from pg_subscription') || exit
 dump() {{
     errors=$(pg_dumpall -w --no-tablespaces 2>&1 >&7)
     code=$?
@@ -105,9 +113,9 @@ run pg_dumpall dump
 ends_with /dev/fd/7 '-- PostgreSQL database cluster dump complete' || die pg_dumpall has not finished its dump
 echo "SET client_encoding = 'UTF8'; SET default_transaction_read_only = off;" && sql -c "{_PROPERTIES}" || exit
 warn_of "settings of ALTER SYSTEM are not saved, and a load may need them. Move them to the service's command" \
-    "$settings"
-warn_of 'tablespaces are not saved, so a restore puts their tables into the main volume' "$spaces"
-warn_of 'subscriptions come back disabled, and without their progress' "$subscriptions"
+    "$(names setting)"
+warn_of 'tablespaces are not saved, so a restore puts their tables into the main volume' "$(names space)"
+warn_of 'subscriptions come back disabled, and without their progress' "$(names subscription)"
 warn_of_timescale 'the dump may not load, because the image has another TimescaleDB. Run ALTER EXTENSION with UPDATE'
 finish_dump
 """
