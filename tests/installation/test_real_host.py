@@ -100,6 +100,9 @@ async def test_a_lock_outlasts_a_question_but_not_a_sleeping_laptop(bed: RealBed
     assert not (await bed.host.examine()).key
     with pytest.raises(RejectedError, match="allow sudo without a password"):
         await bed.connect("guest").examine()
+    with pytest.raises(RejectedError, match="allow sudo without a password"):
+        async with bed.connect("guest").lock("eve"):
+            pass
 
 
 async def test_a_lock_waits_for_the_script_of_a_killed_install(bed: RealBed) -> None:

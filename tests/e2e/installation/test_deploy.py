@@ -26,6 +26,13 @@ def running(laptop: Laptop, file: str = "version") -> str:
     return laptop.hosts[0].run(f"docker exec $(docker ps --quiet --filter name=shop_web) cat /app/{file}").strip()
 
 
+def logins(laptop: Laptop) -> int:
+    """The number of logins with the laptop's key."""
+    fingerprint = laptop.call("ssh-keygen", "-lf", str(laptop.network.key)).stdout.split()[1]
+    log = laptop.hosts[0].run("journalctl --sync; journalctl --unit=ssh --output=cat")
+    return sum(line.startswith("Accepted publickey") and fingerprint in line for line in log.splitlines())
+
+
 def test_a_named_stack_is_built_and_deployed(laptop: Laptop) -> None:
     [host] = laptop.boot(1)
     laptop.add_buildx()
@@ -46,7 +53,9 @@ def test_a_named_stack_is_built_and_deployed(laptop: Laptop) -> None:
     assert running(laptop) == "one"
 
     older = marker.read_text()
+    earlier_logins = logins(laptop)
     assert "No changes" in laptop.skep("deploy", "shop", "--yes")
+    assert logins(laptop) == earlier_logins + 1
     assert marker.read_text() == older
 
     commit(laptop, "two")

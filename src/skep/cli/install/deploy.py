@@ -1,7 +1,7 @@
 """Reads the folder for `skep deploy`, connects the parts of a deploy, and prints its result."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing
+from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
@@ -19,9 +19,7 @@ from skep.cli.output import say
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.deployer import Deployer
 from skep.installation.folder import Folder, display_path
-from skep.installation.hosts.host import Host
-from skep.installation.hosts.passphrases import Passphrases
-from skep.installation.hosts.ssh_host import SshHost
+from skep.installation.hosts.ssh_host import connected_by
 from skep.installation.ignored import ignored_parts
 from skep.installation.program import build_id
 from skep.installation.secrets import Secrets
@@ -29,7 +27,6 @@ from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import other_stacks, stack_reader
 from skep.installation.wanted import wanted_by
 from skep.planner.installation.survey import Consent
-from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Ssh
 
 
@@ -60,7 +57,7 @@ async def deploy_folder(
     )
     builder.begin_checks()
     wanted = wanted_by(folder, settings, __version__, build_id())
-    deployer = Deployer(folder, wanted, partial(_connected, ssh), release, builder, terminal, lock_holder("deploy"))
+    deployer = Deployer(folder, wanted, partial(connected_by, ssh), release, builder, terminal, lock_holder("deploy"))
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
     with (
         closing(release.logins),
@@ -69,13 +66,6 @@ async def deploy_folder(
     ):
         has_changes = await deployer.run(Consent(overwrite=overwrite), is_dry=dry_run)
     say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
-
-
-@asynccontextmanager
-async def _connected(ssh: Ssh, targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
-    """The hosts, on connections that outlast the visit: the command's last lines still need the API."""
-    passphrases = Passphrases()
-    yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
 
 
 def _deployable_settings(secrets: Secrets) -> FolderSettings:

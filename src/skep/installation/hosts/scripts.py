@@ -144,8 +144,11 @@ exit $code
 
 # --- Examining
 
-AS_USER = docker_scripts.IDENTIFY + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
-"""Prints the facts about the login. It runs without sudo, which hides the login."""
+LOGIN = 'echo; echo "user=$(id -un)"; echo "connection=${SSH_CONNECTION-}"'
+"""Prints the login's user and connection. It runs without sudo, which hides both."""
+
+AS_USER = docker_scripts.IDENTIFY + LOGIN
+"""Also prints the host's names and addresses, and why sudo fails."""
 
 EXAMINE_BRIEFLY = r"""
 engine() { timeout 30 docker info --format '{{json .Swarm}}' 2>&1 | grep . || echo docker info did not respond; }

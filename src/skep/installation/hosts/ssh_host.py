@@ -48,11 +48,18 @@ CHUNK_BYTES = 256 * 1024
 async def connected(targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
     """The hosts by their addresses in the Swarm. Each logs in at its first use."""
     ssh = Ssh()
-    passphrases = Passphrases()
     try:
-        yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
+        async with connected_by(ssh, targets) as hosts:
+            yield hosts
     finally:
         await ssh.close()
+
+
+@asynccontextmanager
+async def connected_by(ssh: Ssh, targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
+    """Like `connected`, with connections that the caller closes."""
+    passphrases = Passphrases()
+    yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
 
 
 class SshHost:
@@ -70,6 +77,7 @@ class SshHost:
         self._passphrases = passphrases
         self._silence_s = silence_s
         self._token = secrets.token_hex(8)
+        self._login_facts: facts.Facts | None = None
         self._user_facts: facts.Facts | None = None
         self._lock_channel: socket.socket | None = None
         self._last_heartbeat_s = 0.0
@@ -77,7 +85,11 @@ class SshHost:
     # --- Scripts
 
     async def _log_in(self) -> facts.Facts:
-        """The facts about the login, which are read once. Raises RejectedError if it cannot become root."""
+        """The facts of `scripts.LOGIN`, which the lock has brought. Without a lock, raises as `_identify` does."""
+        return self._login_facts or await self._identify()
+
+    async def _identify(self) -> facts.Facts:
+        """The facts of `scripts.AS_USER`, which are read once. Raises RejectedError if it cannot become root."""
         if self._user_facts is None:
             done = await self._passphrases.retry(
                 lambda: self._ssh.run(self._target, scripts.AS_USER, timeout_s=EXAMINE_S)
@@ -157,9 +169,15 @@ class SshHost:
 
     @asynccontextmanager
     async def lock(self, holder: str) -> AsyncIterator[None]:
-        await self._log_in()
-        command = self._root_command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
-        channel, is_busy = await self._ssh.open(self._target, command, self._await_lock)
+        hold = self._root_command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
+        introduce = shlex.join(["sh", "-c", f'{scripts.LOGIN}; exec "$@"', "sh"])
+        try:
+            channel, is_busy = await self._passphrases.retry(
+                lambda: self._ssh.open(self._target, f"{introduce} {hold}", self._await_lock)
+            )
+        except RejectedError:
+            await self._identify()  # its error names a missing shell or sudo
+            raise
         released = threading.Event()
 
         self._lock_channel = channel
@@ -204,6 +222,7 @@ class SshHost:
         while part := await self._receive(channel, session):
             output += part
             if taken := re.search(self._token.encode() + b" (idle|busy)", output):
+                self._login_facts = facts.plain_facts(output.decode(errors="replace"))
                 return channel, taken[1] == b"busy"
         if session.code != scripts.REFUSED:
             raise self._error("take the lock", session.code, session.stderr)
@@ -217,7 +236,7 @@ class SshHost:
         output = await self._run("examine it", scripts.EXAMINE + firewall.EXAMINE, peers=" ".join(peers))
         try:
             root_facts = facts.encoded_facts(output)
-            state = facts.host_state(self.address, await self._log_in(), root_facts)
+            state = facts.host_state(self.address, await self._identify(), root_facts)
         except ValueError as error:
             raise self._error("examine it", 1, str(error)) from error
         foreign = state.foreign
