@@ -2,11 +2,14 @@
 
 import asyncio
 import json
+import os
+import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from skep.docker.engine import DockerEngine
 from skep.model.build_record import image_of
 from tests.e2e.installation.test_buildx import bake_of, make_context
 from tests.e2e.proxied import ProxiedSkep
@@ -55,3 +58,37 @@ def test_builds_outlive_prunes_without_a_restart(tmp_path: Path, monkeypatch: py
         skep.start()
         eventually(ids, built)
         assert engine.docker("ps", "--quiet") == running
+
+
+@pytest.mark.parametrize("store", ["overlay2", "containerd"])
+async def test_a_removed_build_and_a_prune_leave_none_of_its_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, store: str
+) -> None:
+    layer_bytes = 8 * 2**20
+    context = make_context(tmp_path, monkeypatch)
+    (context / "busybox").write_bytes(os.urandom(layer_bytes))
+    with host_engine(containerd_store=engine_programs(tmp_path) if store == "containerd" else None) as host:
+
+        def large_files() -> list[str]:
+            find = [
+                "find",
+                str(host.folder),
+                "-type",
+                "f",
+                "-size",
+                f"+{layer_bytes - 1}c",
+                "-size",
+                f"-{layer_bytes + 2**16}c",
+            ]
+            return subprocess.run(find, capture_output=True, text=True, check=False).stdout.split()
+
+        await bake_of(context, {}, "web").run(Path(host.endpoint.removeprefix("unix://")), {"web": IMAGES["web"]})
+        engine = DockerEngine(host.endpoint)
+        try:
+            [build] = [image for image in await engine.images() if IMAGES["web"] in image.tags]
+            await engine.remove_image(build)
+            assert large_files()
+            await engine.prune_build_cache()
+        finally:
+            await engine.close()
+        assert large_files() == []
