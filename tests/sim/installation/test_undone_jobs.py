@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from skep.cli.install.repositories import deliver_repositories
+from skep.model.build_record import image_of
 from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.undone_jobs import JobMark
 from skep.planner.backups.restic_tags import ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository
 from tests.sim.installation.test_rebuild import Admin, new_site, retag
@@ -16,8 +18,11 @@ from tests.sim.installation.test_saved_builds import (
     BACK,
     BUILT,
     FILES,
+    begin,
     build,
+    release,
     running_tag,
+    saved_tags,
     transfer,
     wait,
     write_folder,
@@ -57,6 +62,21 @@ def abandon_release(admin: Admin, *, had_job: bool) -> SimRepository:
 
 
 @pytest.mark.guard
+def test_the_repository_keeps_the_build_that_a_mark_names(tmp_path: Path, monkeypatch) -> None:
+    with new_site(tmp_path) as admin:
+        core = admin.site.core
+        monkeypatch.setattr(core.catalog, "_history", 2)
+        begin(admin)
+        mark = JobMark("shop_job", "restore", "managers", True, image_of("shop/worker", "v1"), 0.0, 0.0)
+        admin.run(core.sets.records.change("shop", lambda document: replace(document, job_marks=(mark,))))
+        for tag in ("v2", "v3", "v4"):
+            wait(admin, 30)
+            release(admin, tag)
+        transfer(admin)
+        wait(admin)
+        assert saved_tags(admin) == ["v1", "v3", "v4"]
+
+
 @pytest.mark.parametrize("had_job", [True, False])
 def test_a_rebuild_does_not_run_the_abandoned_migration(had_job: bool, tmp_path_factory, tmp_path: Path) -> None:
     with new_site(tmp_path_factory.mktemp("lost")) as admin:

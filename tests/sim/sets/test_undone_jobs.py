@@ -5,6 +5,7 @@ The simulated Swarm has no job modes. `tests/e2e/sets/test_undone_jobs.py` cover
 
 from dataclasses import replace
 from typing import Any
+from urllib.parse import unquote
 
 import pytest
 
@@ -14,6 +15,7 @@ from skep.model.runs import RunRequest
 from skep.model.sets import StackTransfer
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import ApplyOptions
+from skep.planner.backups.restic_tags import SEAL_TAG
 from skep.planner.releases.changes import Reach, data_obstacle
 from tests.sim.sets.application import BACKUP, RESTORE, Application, with_application
 from tests.sim.sets.test_before_release import ANN, image, stated
@@ -111,7 +113,6 @@ async def undo(app: Application, restored: StackTransfer) -> None:
 # --- Deploys
 
 
-@pytest.mark.guard
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_same_release_runs_its_undone_migration_again(kind: str) -> None:
     async def body(app: Application) -> None:
@@ -180,6 +181,7 @@ def test_a_rerun_happens_once_and_before_its_dependants(case: str) -> None:
 @pytest.mark.guard
 @with_application
 async def test_only_a_release_reruns_and_only_an_awaited_job(app: Application) -> None:
+    """A rerun changes the data. So it gets a backup first, and keeps skep from rolling its release back."""
     backup = await opened(app)
     await release(app, 2)
     await restore(app, backup)
@@ -189,25 +191,22 @@ async def test_only_a_release_reruns_and_only_an_awaited_job(app: Application) -
     await app.settle()
     await app.core.commands.rollback(SHOP, None, ANN)
     await app.settle()
+    waits = app.web["depends_on"]
     app.web["depends_on"] = ["db"]
     assert f"skep job run {JOB}" in str((await app.deploy()).notes)
     assert tasks(app) == earlier
     assert await is_marked(app)
 
-
-@pytest.mark.guard
-@with_application
-async def test_a_rerun_counts_as_a_change_of_the_data(app: Application) -> None:
-    """So it gets a backup first, and keeps skep from rolling its release back."""
-    backup = await opened(app)
-    await release(app, 2)
-    await restore(app, backup)
+    app.web["depends_on"] = waits
     app.policy["before_release"] = True
     assert (await app.send()).backs_up
     while not app.sealed()[1:]:
         assert not any(task.live for task in app.swarm.services.named(JOB).tasks)
         await app.sim.clock.sleep(1)
     await app.sim.clock.sleep(30)
+    assert len(tasks(app) - earlier) == 1
+    [recorded] = [tag for tag in app.restic.repository.tagged(SEAL_TAG)[-1].tags if f"service={JOB}" in tag]
+    assert "web:1" in unquote(recorded), "a rebuild would run the undone migration"
     document = await app.core.catalog.require(SHOP)
     assert "the job migrate" in data_obstacle(release_of(document, "managers", ()), Reach())
 

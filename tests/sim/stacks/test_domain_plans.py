@@ -1,5 +1,6 @@
 """The server's refusals and notes about `x-skep.domain`, and about clashes of hand-written labels."""
 
+import asyncio
 from dataclasses import replace
 from typing import Any
 
@@ -51,6 +52,20 @@ async def test_only_the_first_domain_restarts_and_no_plan_shows_its_labels(proje
     del project.web["x-skep"]
     assert keys(await project.deploy()) == ["networks", "x-skep.domain", "x-skep.port"]
     assert "traefik" not in str(project.swarm.services.named("shop_web").spec)
+
+
+@simulated
+async def test_a_service_with_a_domain_never_completes(project: Project) -> None:
+    add_network(project)
+    project.web |= {"x-skep": DOMAIN, "restart": "on-failure", "deploy": {"replicas": 1}}
+    project.web.pop("ports", None)
+    await project.deploy()
+    project.swarm.services.end("shop_web", 1, 0)
+    await asyncio.sleep(40)
+    web = Key.parse("workload/shop_web")
+    assert "ServerExited" in {condition.reason for condition in (await project.core.status.view(web)).conditions}
+    await project.core.lifecycle.carry_out("restart", web, (), Caller("ann"))
+    await project.settle()
 
 
 @simulated
