@@ -129,6 +129,20 @@ SET_CHECKS = (
 )
 
 
+async def a_seal_needs_no_run_of_restic_for_the_id(bed: RealBed) -> None:
+    order = bed.order(Seal(await unsealed(bed, await new_volume(bed))))
+    await bed.jobs.create(order)
+    state = await bed.until(order, lambda state: state.outcome)
+    assert _stderr_of(bed, order.name) == f'"id": "{state.repository_id}"\n'
+    await bed.jobs.remove(order)
+
+
+def _stderr_of(bed: RealBed, job: str) -> str:
+    container = bed.host.docker("ps", "--all", "--quiet", "--latest", f"--filter=name={job}")
+    command = ["docker", "-H", bed.host.endpoint, "logs", container]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+
 def _follow_guide(bed: RealBed) -> dict[str, str]:
     """Run the guide's commands, and return the files that they restore."""
     guide = (Path(__file__).parents[2] / "docs/reference/backup-format.md").read_text().partition("## Dumps")[0]

@@ -53,6 +53,7 @@ from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new
 from tests.contract.set_checks import (
     SET_CHECKS,
     a_listing_counts_the_snapshots_that_it_cannot_read,
+    a_seal_needs_no_run_of_restic_for_the_id,
     plain_restic_gets_a_set_out_and_may_tag_it,
 )
 from tests.engines.certificates import Authority
@@ -532,6 +533,7 @@ REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     a_login_comes_from_secrets_and_stays_text,
     a_repository_may_have_a_private_ca,
     a_repository_may_be_reached_by_sftp,
+    a_seal_needs_no_run_of_restic_for_the_id,
     a_repository_may_be_a_folder,
     a_repository_may_run_in_the_cluster,
 ]

@@ -94,9 +94,10 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
             app.policy["while"] = "running"
         elif case == "routine":
             app.policy["while"] = "frozen"
-            app.sim.node_endpoints["managers"] = "ssh://{hostname}"
         await (app.inherit(inherited) if inherited else app.open())
         await app.let_machines_stay_dead()
+        if case == "routine":
+            app.sim.node_endpoints["managers"] = "ssh://{hostname}"
         source, target = app.sim.world.group("workers") if inherited else (app.home(UPLOADS), app.home(DATA))
         fields: dict[str, Any] = {"force": True}
         if inherited:
@@ -111,6 +112,7 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
             target, fields["node"] = source, source.id
         trial = Trial(app, case, source, target, **fields)
         await app.start(trial.kind, **fields)
+        assert app.core.sets.records.unfinished()[0].has_files_beside_dumps == (case == "routine")
         await test(trial)
 
     with_application(main)()
