@@ -23,6 +23,7 @@ from skep.model.domain_history import DomainHistory, HistoryCheckpoint
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
+from skep.model.layers import CopiedBuilds
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
@@ -424,6 +425,7 @@ Document = (
     | RepositoryAccess
     | Rebuild
     | KnownBuilds
+    | CopiedBuilds
     | ClusterKills
     | BuildBackupRecord
     | ExpectedServers
