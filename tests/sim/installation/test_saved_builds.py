@@ -20,6 +20,7 @@ from skep.controller.builds import backups
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.build_record import BuildRecord, encode_records, image_of
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
+from skep.model.disks import DiskUse
 from skep.model.rebuild import Rebuild
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
@@ -158,8 +159,13 @@ def test_a_build_is_saved_only_from_a_node_with_all_its_layers(live: Admin) -> N
 def test_a_build_fills_no_disk_and_costs_no_set(live: Admin) -> None:
     wait(live)
     for host in live.engines:
-        host.builds["sha256:shopv2"] = replace(host.held_images()[0], id="sha256:shopv2", size_bytes=2**40)
+        host.builds["sha256:shopv2"] = replace(host.held_images()[0], id="sha256:shopv2", size_bytes=40 * 2**30)
     release(live, "v2")
+    backup = transfer(live)
+    assert backup.is_complete
+    assert "has 90GiB free, and needs 121GiB" in backup.warning
+    for host in live.engines:  # the images get a large disk of their own, and the volumes keep theirs
+        live.site.sim.world.probes.hosts[host.name].disk = DiskUse(2**40, 0, 2**40)
     backup = transfer(live)
     assert backup.is_complete
     assert "free, and the copy needs" in backup.warning
