@@ -1,6 +1,7 @@
 """Builds on the small disk of a simulated host: which ones go, which stay, and when a copy is refused."""
 
 from collections.abc import Iterator
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -129,3 +130,21 @@ def test_a_copy_to_an_ample_disk_needs_no_login_and_no_job(docs: Docs, monkeypat
     docs.build(1)
     wait(docs.admin, 10)
     assert docs.held() == [1]
+
+
+@pytest.mark.parametrize(("other_bytes", "held_meanwhile"), [(22, [1, 2]), (40, [1])])
+def test_a_copy_waits_for_an_upload_only_without_room_for_both(
+    docs: Docs, other_bytes: int, held_meanwhile: list[int]
+) -> None:
+    docs.build(1)
+    wait(docs.admin, 10)
+    docs.disk.other = other_bytes
+    [node] = [node for node in docs.core.builds.spread(CLUSTER).answering if node.id == docs.host.node_id]
+    upload = AsyncExitStack()
+    docs.admin.run(upload.enter_async_context(docs.core.room.for_archive(CLUSTER, node, image_of("docs/web", "1"))))
+    docs.build(2)
+    wait(docs.admin, 10)
+    assert docs.held() == held_meanwhile
+    docs.admin.run(upload.aclose())
+    wait(docs.admin, 10)
+    assert docs.held() == [1, 2]

@@ -2,8 +2,8 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 
 from skep.controller.builds.archives import SPACE_FACTOR
 from skep.controller.disks.disks import Disks
@@ -17,20 +17,47 @@ from skep.planner.disks import room
 from skep.planner.disks.builds import ended_tasks
 
 
+class _NodeWork:
+    """The work that has got room on a node, and still runs. New work holds `admission` until it has its own."""
+
+    def __init__(self) -> None:
+        self.admission = asyncio.Lock()
+        self.needed_bytes = 0
+        self.idle = asyncio.Event()
+        self.idle.set()
+
+    @contextmanager
+    def running(self, needed_bytes: int) -> Iterator[None]:
+        self._add(needed_bytes)
+        try:
+            yield
+        finally:
+            self._add(-needed_bytes)
+
+    def _add(self, needed_bytes: int) -> None:
+        self.needed_bytes += needed_bytes
+        if self.needed_bytes:
+            self.idle.clear()
+        else:
+            self.idle.set()
+
+
 class BuildRoom:
     """Implements `builds.room.Room`, and serves a client's build. A disk that cannot be measured stops no work."""
 
     def __init__(self, disks: Disks, sweeps: ImageSweeper) -> None:
         self._disks = disks
         self._sweeps = sweeps
-        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._work: defaultdict[str, _NodeWork] = defaultdict(_NodeWork)
 
     async def for_build(self, cluster: str, node_id: str, needed_bytes: int) -> NodeCleaningView:
         """Make room on the builder, or raise NoRoomError. This waits for a copy or backup that takes the room now."""
         site = next((site for site in await self._sweeps.sites(cluster) if site.id == node_id), None)
         if site is None:
             raise NotFoundError(f"cluster {cluster} has no node {node_id}")
-        async with self._turns[site.id]:
+        work = self._work[site.id]
+        async with work.admission:
+            await work.idle.wait()
             return await self._make(site, await self._disks.read(site), needed_bytes)
 
     @asynccontextmanager
@@ -58,14 +85,17 @@ class BuildRoom:
 
     @asynccontextmanager
     async def _turn(self, site: Site, needed_bytes: int) -> AsyncIterator[None]:
-        """Measure, and make room. Unless that room is ample, other work on the node waits until the block ends."""
-        async with AsyncExitStack() as turn:
-            await turn.enter_async_context(self._turns[site.id])
+        """Measure, and make room. Wait for the node's other work only if the disk is short of room for both."""
+        work = self._work[site.id]
+        async with work.admission:
+            other_bytes = work.needed_bytes
             disk = await self._disks.read_if_cheap_or_short(site, needed_bytes)
-            if disk is None or self._disks.take_ample(site, needed_bytes):
-                await turn.aclose()
-            else:
+            if disk and other_bytes and room.is_short(disk, other_bytes + needed_bytes):
+                await work.idle.wait()
+                disk = await self._disks.read(site)
+            if disk and not self._disks.take_ample(site, needed_bytes):
                 await self._make(site, disk, needed_bytes)
+        with work.running(needed_bytes):
             yield
 
     async def _make(self, site: Site, disk: DiskUse | None, needed_bytes: int) -> NodeCleaningView:
