@@ -1,10 +1,11 @@
-"""The mounts that a change takes from a service, and the volumes that a user's command may share."""
+"""The mounts that a change takes from a service, and the volumes that may have two writers."""
 
 from dataclasses import replace
 
 import pytest
 
 from skep.model.spec import Mount, Restart, WorkloadSpec
+from skep.planner.volumes.checks import unpinned_data
 from skep.planner.volumes.sharing import shared_volumes
 from skep.planner.volumes.unmounts import lost_mounts
 
@@ -60,3 +61,20 @@ EXCLUSIVE = {
 @pytest.mark.parametrize("case", [*SHARED, *EXCLUSIVE])
 def test_only_two_writers_without_a_database_share_a_volume(case: str) -> None:
     assert shared_volumes((SHARED | EXCLUSIVE)[case]) == ({"data"} if case in SHARED else set())
+
+
+SLOW_PAIR = replace(WEB, count=2, stop_grace_s=300)
+
+
+@pytest.mark.parametrize(
+    ("spec", "warns"),
+    [
+        (SLOW_PAIR, True),
+        (replace(SLOW_PAIR, count=1, mode="global"), True),
+        (replace(SLOW_PAIR, count=1), False),
+        (replace(SLOW_PAIR, stop_grace_s=50), False),
+        (replace(SLOW_PAIR, mounts=(replace(DATA, read_only=True),)), False),
+    ],
+)
+def test_a_plan_warns_of_slow_writers_that_get_no_handover(spec: WorkloadSpec, warns: bool) -> None:
+    assert any("its successor also writes to volume data" in line for line in unpinned_data(spec, ())) == warns

@@ -158,6 +158,22 @@ async def test_swarms_rollback_brings_a_slow_writer_back(shop):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("failure_action", ["pause", "rollback"])
+def test_a_rollback_ends_a_slow_writers_failed_release(failure_action):
+    async def test(shop):
+        shop.db["deploy"]["update_config"] = {"failure_action": failure_action}
+        await deploy_writer(shop, stop_s=5)
+        shop.swarm.services.bad_images.add("web:2")
+        await release(shop)
+        await watch(shop, 60)
+        await shop.core.commands.rollback(SHOP, None, ANN)
+        await shop.sim.converged(90)
+        assert images(shop, "shop_db") == ["web:1"]
+
+    with_database(test)()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("updating", [{}, {"FailureAction": "rollback"}])
 def test_a_workloads_failed_release_is_undone(updating):
     async def test(shop):

@@ -1,6 +1,7 @@
 """Failed releases and rollbacks of an application with a migration, through the real API, on a simulated Swarm."""
 
 import asyncio
+import json
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -8,7 +9,7 @@ import pytest
 
 from skep.cli.changes import report_changes
 from skep.cli.command_table import WAIT_S
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.stacks.server import files_of
 from skep.model.images import unaliased
 from skep.planner.backups.restic_tags import SEAL_TAG
@@ -264,6 +265,33 @@ def test_only_a_supplied_start_period_is_a_limit(shop: Shop, check: dict[str, st
     assert after_s <= shop.now_s() - began_s < after_s + 10
     shop.command("rollback")
     assert shop.results() == ["succeeded", "failed", "succeeded"]
+
+
+@pytest.mark.slow
+def test_the_mark_of_a_written_start_period_restarts_nothing(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stack of 0.6 lacks the mark, and the server that plans its upgrade refuses it."""
+
+    def post_to_older(route: str, body: dict[str, Any], *more: Any) -> Any:
+        if "OwnStartPeriod" in json.dumps(body):
+            raise ServerRefusalError(422, {"faults": [fault]})
+        return post(route, body, *more)
+
+    post = shop.laptop.post
+    fault = {"file": "", "line": 0, "path": "Services.web.Options.OwnStartPeriod", "message": "unknown field"}
+    shop.top["x-skep"] = {"compose": True}
+    shop.add_migration()
+    shop.web["healthcheck"] = {"test": "check"}
+    shop.release("1")
+    containers = shop.containers()
+    shop.web["healthcheck"]["start_period"] = "5m"
+    shop.write("1")
+    with monkeypatch.context() as older:
+        older.setattr(shop.laptop, "post", post_to_older)
+        plan = shop.laptop.plan()
+    assert "2 services unchanged" in plan
+    shop.laptop.install()
+    assert shop.results() == ["succeeded", "succeeded"]
+    assert (shop.containers(), shop.migrations()) == (containers, 1)
 
 
 # --- Rollbacks by hand
