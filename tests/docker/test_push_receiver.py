@@ -42,11 +42,12 @@ class Running:
 
 
 @pytest.fixture
-def receiver() -> Iterator[Running]:
+def receiver(request: pytest.FixtureRequest) -> Iterator[Running]:
+    order = ORDER._replace(reserve_bytes=getattr(request, "param", 0))
     command = [sys.executable, "-IS", push_receiver.__file__]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe) as process:
-        process.stdin.write(f"{json.dumps(ORDER._asdict())}\n".encode())
+        process.stdin.write(f"{json.dumps(order._asdict())}\n".encode())
         assert process.stdout.readline().decode().strip() == ORDER.greeting
         yield Running(process, int(process.stdout.readline()))
 
@@ -71,6 +72,13 @@ def test_nothing_gets_in_without_the_secret_names(receiver: Running) -> None:
     assert receiver.upload("../manifest.json") == 404
     assert receiver.process.communicate() == (b"", b"the engine has pushed no image\n")
     assert receiver.process.returncode == 1
+
+
+@pytest.mark.parametrize("receiver", [2**62], indirect=True)
+def test_an_upload_never_takes_the_reserve_of_the_disk(receiver: Running) -> None:
+    with pytest.raises(ConnectionError):
+        receiver.upload(NEW)
+    assert receiver.process.communicate() == (b"", b"/var/tmp has no room for the layers\n")
 
 
 def test_an_engine_keeps_its_address_and_gets_a_new_tag() -> None:

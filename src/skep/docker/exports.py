@@ -17,8 +17,8 @@ from importlib.resources import files
 
 import msgspec
 
-from skep.docker.push_receiver import LOOPBACK, SILENCE_S, Order
-from skep.model.errors import SkepError, StaleTermError, UnavailableError, shortened
+from skep.docker.push_receiver import ENGINE_DISK_FULL, LOOPBACK, SILENCE_S, Order
+from skep.model.errors import NoRoomError, SkepError, StaleTermError, UnavailableError, shortened
 from skep.model.layers import Blob, leaving_repository
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Session, Ssh
@@ -31,6 +31,9 @@ START_S = 20.0
 
 PORTS = range(61000, 65536)
 """Above those that Linux and Swarm hand out by themselves."""
+
+RESERVE_BYTES = 256 * 2**20
+"""An export leaves this much space to the databases and logs of its host."""
 
 Push = Callable[[str], Awaitable[None]]
 """Has the engine push the image under a name."""
@@ -49,6 +52,7 @@ def new_order(engine_id: str, name: str, omitted: Collection[Blob]) -> Order:
         tag=secrets.token_hex(16),
         name=name,
         omitted={blob.digest: blob.size_bytes for blob in omitted},
+        reserve_bytes=RESERVE_BYTES,
     )
 
 
@@ -63,13 +67,15 @@ async def export(
             try:
                 while chunk := await receiver.read():
                     yield chunk
+                if await receiver.exit_code() == ENGINE_DISK_FULL:
+                    raise NoRoomError(f"the disk of {host.host} has no room to export it. Free some space there")
                 if pushing.done():
                     pushing.result()
-                on_blobs(await receiver.blobs())
+                on_blobs(receiver.blobs())
             finally:
                 pushing.cancel()
                 await asyncio.gather(pushing, return_exceptions=True)
-    except StaleTermError:
+    except (StaleTermError, NoRoomError):
         raise
     except (OSError, ValueError, msgspec.MsgspecError, SkepError) as error:
         cause = str(error).replace(order.repository, "…") or "no response in time"
@@ -93,10 +99,13 @@ class _Receiver:
         with suppress(OSError):
             self.channel.shutdown(socket.SHUT_WR)
 
-    async def blobs(self) -> list[Blob]:
-        """Wait for the exit, and read the list of layers."""
+    async def exit_code(self) -> int | None:
         async with asyncio.timeout(START_S):
             await asyncio.shield(self.session.ended)
+        return self.session.code
+
+    def blobs(self) -> list[Blob]:
+        """Read the list of layers, after the exit."""
         if self.session.code:
             raise _exit_error(self.session)
         layers = msgspec.json.decode(_last_line(self.session), type=list[tuple[str, int]])

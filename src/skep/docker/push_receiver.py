@@ -15,8 +15,10 @@ from __future__ import annotations
 import hashlib
 import io
 import json
+import os
 import re
 import secrets
+import shutil
 import signal
 import socket
 import sys
@@ -25,6 +27,7 @@ import tempfile
 import threading
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
+from pathlib import Path
 from socketserver import ThreadingTCPServer
 from typing import IO, NamedTuple
 from urllib.parse import parse_qs, urlsplit
@@ -34,6 +37,11 @@ CHUNK_BYTES = 256 * 1024
 
 SPOOL = "/var/tmp"
 """A blob waits here in a file without a name, because tar needs its size first. /tmp may be in memory."""
+
+ENGINE_FOLDER = Path("/var/lib/docker")
+
+ENGINE_DISK_FULL = 3
+"""The exit code if the spool lacks room on the disk that a `docker save` would fill too."""
 
 SILENCE_S = 600
 """After this time without progress, the process ends, even if its connection has died without closing."""
@@ -48,6 +56,7 @@ class Order(NamedTuple):
     port: the preferred one. The classic store compresses small layers again for an address that is new to it.
     name: the image's name in the archive.
     omitted: the sizes of the blobs to leave out, by their digests.
+    reserve_bytes: the space that the spool leaves free.
     """
 
     greeting: str
@@ -56,6 +65,7 @@ class Order(NamedTuple):
     tag: str
     name: str
     omitted: dict[str, int]
+    reserve_bytes: int
 
 
 class Archive:
@@ -209,12 +219,21 @@ class PushHandler(BaseHTTPRequestHandler):
 
     def _read_body(self, sink: IO[bytes]) -> None:
         if self.headers.get("Transfer-Encoding") != "chunked":
-            _copy(self.rfile, sink, int(self.headers.get("Content-Length", 0)))
+            self._spool(sink, int(self.headers.get("Content-Length", 0)))
             return
         while size := int(self.rfile.readline(), 16):
-            _copy(self.rfile, sink, size)
+            self._spool(sink, size)
             self.rfile.readline()
         self.rfile.readline()
+
+    def _spool(self, sink: IO[bytes], size: int) -> None:
+        """Take a part of a body. Without room, the process ends at once, since the engine would retry an error."""
+        for start in range(0, size, CHUNK_BYTES):
+            if shutil.disk_usage(SPOOL).free < self.server.order.reserve_bytes:
+                is_shared = ENGINE_FOLDER.exists() and ENGINE_FOLDER.stat().st_dev == Path(SPOOL).stat().st_dev
+                os.write(sys.stderr.fileno(), f"{SPOOL} has no room for the layers\n".encode())
+                os._exit(ENGINE_DISK_FULL if is_shared else 1)
+            _copy(self.rfile, sink, min(CHUNK_BYTES, size - start))
 
     def _reply(self, status: HTTPStatus, headers: dict[str, str] | None = None) -> None:
         defaults = {"Content-Length": "0", "Content-Type": "application/octet-stream"}

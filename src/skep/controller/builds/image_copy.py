@@ -15,7 +15,7 @@ from skep.controller.builds.exports import SharedExports
 from skep.controller.builds.streams import load_checked
 from skep.model.builds import is_build
 from skep.model.engine import Image
-from skep.model.errors import SkepError, StaleTermError, UnavailableError
+from skep.model.errors import NoRoomError, SkepError, StaleTermError, UnavailableError
 from skep.model.layers import Blob, CopiedBuilds, CopiedLayer
 from skep.model.swarm_errors import is_out_of_space
 from skep.planner.backups.saved_builds import layers_digest
@@ -74,7 +74,7 @@ class ImageCopy:
         try:
             blobs = await self._export(original, omitted)
         except SkepError as error:
-            if isinstance(error, StaleTermError) or is_out_of_space(str(error)):
+            if isinstance(error, StaleTermError | NoRoomError) or is_out_of_space(str(error)):
                 raise
             self.setback = str(error)
             return False
