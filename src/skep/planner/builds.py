@@ -289,10 +289,10 @@ def _absence(spread: Spread, build: str) -> str:
 
 def _way_to_copy(spread: Spread, node: Node, failure: CopyFailure) -> str:
     if failure.lacks_room:
-        return f"To go on without this node, run `skep node drain {node.name}`"
+        return f"To go on without this node, run `skep drain {node.name}`"
     if is_out_of_space(failure.error):
-        return f"Make room with `skep cluster clean {spread.cluster}`, or run `skep node drain {node.name}`"
-    return f"Check that `skep install` reaches the hosts, or run `skep node drain {node.name}`"
+        return f"Make room with `skep cluster clean {spread.cluster}`, or run `skep drain {node.name}`"
+    return f"Check that `skep install` reaches the hosts, or run `skep drain {node.name}`"
 
 
 # --- Tasks
