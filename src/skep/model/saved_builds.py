@@ -36,6 +36,7 @@ class BuildBackupRecord:
     named, checked_s, node_id: the stack's builds at the last good round, its time, and its node.
     error: of the last round. It is the last of `failures` in a row, from `failing_s` to `failed_s`.
     is_locked: that round has only met a lock.
+    is_unreadable: one of these rounds could not read the repository, and none has listed it since.
     """
 
     cluster: str
@@ -50,3 +51,9 @@ class BuildBackupRecord:
     failing_s: float = 0.0
     failed_s: float = 0.0
     is_locked: bool = False
+    is_unreadable: bool = False
+
+    @property
+    def recoverable(self) -> frozenset[str]:
+        """The builds that a full disk may lose, since the repository can give them back."""
+        return frozenset() if self.is_unreadable else frozenset(self.snapshots)

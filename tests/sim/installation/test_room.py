@@ -88,6 +88,14 @@ def test_saved_builds_go_oldest_first_and_needed_ones_never(docs: Docs) -> None:
     assert (docs.held(), docs.host.build_cache_bytes) == ([3, 4, 5, 6], 0)
 
 
+def test_builds_stay_while_their_repository_cannot_be_read(docs: Docs) -> None:
+    docs.release(1, 2)
+    docs.admin.restic.repository.wrong_password = True
+    docs.release(3)
+    docs.ask_for_all()
+    assert docs.held() == [1, 2, 3]
+
+
 def test_unsaved_revisions_stay_and_the_release_is_refused(docs: Docs) -> None:
     docs.admin.write("docs", web=BUILT)
     docs.release(1, 2, 3)

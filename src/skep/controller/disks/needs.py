@@ -63,10 +63,10 @@ class StoredNeeds:
 
 
 def _saved_builds(document: SpecDocument, records: Mapping[str, BuildBackupRecord]) -> Collection[str]:
-    """The builds of a stack that were seen to be saved in the repository of its present policy."""
+    """The builds of a stack that were seen to be saved in the repository of its present policy, if that opens."""
     policy = policy_of(document)
     record = records.get(document.key.name)
-    return record.snapshots.keys() if policy and record and policy.to == record.repository else ()
+    return record.recoverable if policy and record and policy.to == record.repository else ()
 
 
 def _nearest_revisions(document: SpecDocument) -> Sequence[Revision]:

@@ -78,7 +78,9 @@ def with_listing(
     """The record without the snapshots that the repository has lost, and without those that no round looks for."""
     listed = {saved.id for saved in listing.builds}
     snapshots = {build: id for build, id in record.snapshots.items() if id in listed and build in named}
-    return replace(record, snapshots=snapshots, loadable=loadable(listing, stack, architecture, named))
+    return replace(
+        record, snapshots=snapshots, loadable=loadable(listing, stack, architecture, named), is_unreadable=False
+    )
 
 
 def with_snapshot(record: BuildBackupRecord, saved: SavedBuild) -> BuildBackupRecord:
@@ -104,6 +106,8 @@ def after_failure(record: BuildBackupRecord, failure: JobFailure, now_s: float) 
     """The record after a failed round."""
     if failure.cause is Cause.NO_REPOSITORY:
         record = replace(record, loadable=(), snapshots={})
+    if failure.cause in (Cause.UNREACHABLE, Cause.WRONG_PASSWORD, Cause.DAMAGED):
+        record = replace(record, is_unreadable=True)
     return replace(
         record,
         error=failure.message,

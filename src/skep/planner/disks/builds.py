@@ -58,7 +58,7 @@ def backup_needs(
         return
     last_s = max(backup.created_s for backup in backups)
     prefix = f"{repository(image_of(transfers.stack, 'any'))}/"
-    saved = record.snapshots if record else {}
+    saved = record.recoverable if record else frozenset()
     older = (build for image in held if image.created_s <= last_s + CLOCKS_APART_S for build in image.tags)
     for build in older:
         if build.startswith(prefix) and build not in saved:
