@@ -25,8 +25,9 @@ def choose_newest_store(host: SshHost) -> None:
     """Run the dockerd of Debian's unstable release with that store. It has API 1.48 or later."""
     host.run("systemctl stop docker.socket docker")
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run(["tar", "-xf", containerd_node_tar(), "-C", folder, "./usr/sbin/dockerd.real"], check=True)
-        host.network.engine.docker("cp", f"{folder}/usr/sbin/dockerd.real", f"{host.container}:/usr/sbin/dockerd")
+        for path in ("./usr/sbin/dockerd.real", "./usr/sbin/docker-proxy"):
+            subprocess.run(["tar", "-xf", containerd_node_tar(), "-C", folder, path], check=True)
+            host.network.engine.docker("cp", f"{folder}/{path}", f"{host.container}:/{path.removesuffix('.real')}")
     host.run(CHOOSE_CONTAINERD)
     assert host.docker("version", "--format={{.Server.APIVersion}}") >= "1.48"
     assert has_containerd_store(host)

@@ -51,8 +51,10 @@ class Internet:
         self.network.engine.docker("rmi", image)
 
     def give_authority(self, host: SshHost) -> None:
-        """Put the root of the certificates on a bare host."""
+        """Put the root of the certificates on a host. A bare one trusts it once skep has installed Docker."""
         host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(self.root)} >{OWN_AUTHORITIES}/pebble.crt")
+        if host.call("command -v dockerd && ! command -v update-ca-certificates").returncode == 0:
+            host.run("apt-get install -y --no-install-recommends ca-certificates")
 
     def point(self, name: str, address: str, *spare: str) -> None:
         """Set a DNS record. Only visitors know the `spare` addresses."""
