@@ -17,6 +17,7 @@ from xdist.remote import Producer
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import REGISTRY_IMAGE, NodeImages
+from skep.installation.selection import forget_selection
 from skep.system.logs import log
 from tests.e2e.waiting import PHASES
 from tests.engines import newer
@@ -178,3 +179,10 @@ async def engine(host_engine: HostEngine) -> AsyncIterator[DockerEngine]:
     engine = DockerEngine(host_engine.endpoint)
     yield engine
     await engine.close()
+
+
+@pytest.fixture(autouse=True)
+def _own_selection() -> Iterator[None]:
+    """`Folder.open` selects its site until the command ends. A test that calls it has no such end."""
+    yield
+    forget_selection()

@@ -41,7 +41,7 @@ def write_policies(of_stack: str, of_volume: str) -> None:
 
 
 def read(defaults: Defaults) -> FolderStack:
-    folder = Folder.open("prod")
+    folder = Folder.at("prod")
     folder.marker = replace(folder.marker, defaults=defaults)
     return read_stacks(folder, Secrets.unlock(folder))[0]
 

@@ -40,7 +40,7 @@ def init(line: str) -> Result:
 def test_init_writes_the_folder_and_a_private_key_outside() -> None:
     result = init("prod root@alias --https ops@mail.example.org")
     assert (result.code, result.err) == (0, "")
-    folder = Folder.open("prod")
+    folder = Folder.at("prod")
     assert [(host.address, login_text(host.target)) for host in folder.hosts()] == [("192.0.2.11", "root@alias")]
     assert "ops@mail.example.org" in (folder.path / PROXY_FILE).read_text()
     key = key_path(folder.marker, os.environ)
@@ -80,13 +80,13 @@ def test_missing_hosts_are_an_error_of_usage(line: str) -> None:
 def test_the_first_hosts_become_managers_even_if_logins_fail(flags: str, roles: str) -> None:
     result = init(f"prod {flags} " + " ".join(f"admin@192.0.2.{11 + index}" for index in range(len(roles))))
     assert (result.code, result.err.count("the login failed")) == (0, len(roles))
-    assert "".join(host.role[0] for host in Folder.open("prod").hosts()) == roles
+    assert "".join(host.role[0] for host in Folder.at("prod").hosts()) == roles
 
 
 @pytest.mark.parametrize("name", ["null", "1.10", "My_Site"])
 def test_names_ports_and_addresses_survive_the_files(name: str) -> None:
     assert init(f"here --name {name} alias admin@b.example.org:2222=192.0.2.12 admin@2001:db8::1").code == 0
-    folder = Folder.open("here")
+    folder = Folder.at("here")
     assert {host.address: login_text(host.target) for host in folder.hosts()} == {
         "192.0.2.11": "alias",
         "192.0.2.12": "admin@b.example.org:2222",

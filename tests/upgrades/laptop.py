@@ -206,7 +206,7 @@ def _write_certificates(secrets: Secrets) -> None:
 
 
 def _unlock(home: Path) -> Secrets:
-    return Secrets.unlock(Folder.open(home / "own"), {"XDG_CONFIG_HOME": str(home)})
+    return Secrets.unlock(Folder.at(home / "own"), {"XDG_CONFIG_HOME": str(home)})
 
 
 def stacks(home: Path) -> dict[str, FolderStack]:

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 def rotate_key(admin: Admin) -> None:
     """The simulated cluster has another name than the stored marker."""
     name = admin.folder.marker.name
-    stored = Secrets(Folder.open(admin.folder.path), admin.secrets.key)
+    stored = Secrets(Folder.at(admin.folder.path), admin.secrets.key)
     admin.secrets = with_new_key(stored, admin.folder.path.parent)
     admin.folder = admin.secrets.folder
     admin.folder.marker = replace(admin.folder.marker, name=name)
