@@ -2,7 +2,7 @@
 
 A restore runs no job, and changes no spec or ledger, since either could start one at once. It only *marks* the jobs
 whose work the restored data lacks. A successful run ends a mark, and so does the restore's undo. A job's marks are
-listed newest first. The older ones count again if the later restores are taken back.
+listed newest first. The older ones count again if the later restores are reverted.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -133,7 +133,7 @@ def after_runs(marks: Sequence[JobMark], job: JobFacts) -> Sequence[JobMark]:
 def after_undos(
     marks: Sequence[JobMark], fills: Mapping[str, StoredTransfer], homes: Mapping[str, str]
 ) -> Sequence[JobMark]:
-    """A job's marks without those of a restore that was taken back, and of all later ones.
+    """A job's marks without those of a restore that was reverted, and of all later ones.
 
     By volume, `fills` has the last transfer that has filled it, and `homes` the ID of the node that its pin names.
     """
