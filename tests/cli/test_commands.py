@@ -119,6 +119,14 @@ def test_status_explains_a_ready_workload_on_a_failed_machine(shell: Shell, fron
     assert "Affects: web (READY above still counts the unreachable replicas)" in shell.skep("status").out
 
 
+def test_status_calls_no_replica_of_a_failed_deploy_unreachable(shell: Shell, front: FrontDouble) -> None:
+    _show(front, replace(WORKLOAD, converged=True))
+    failed = ProblemView("s", Attention.NEEDS_YOU, "stack", "s", "shop", "DeployFailed", "stopped", services=("web",))
+    front.feed.stage("problems", [], [failed])
+    front.feed.publish()
+    assert "    Affects: web" in shell.skep("status").out.splitlines()
+
+
 def test_json_is_what_the_server_said(shell: Shell) -> None:
     status = json.loads(shell.skep("status", "-o", "json").out)
     assert [view["key"] for view in (*status["groups"], *status["workloads"])] == ["group/workers", "workload/web"]

@@ -1,5 +1,6 @@
 """The builder's decisions and its record, with real git, fake hosts, and a bake that copies one file."""
 
+import asyncio
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -156,6 +157,18 @@ async def test_a_failed_build_records_nothing(project: Project) -> None:
     with pytest.raises(RejectedError, match="No build was recorded"):
         await project.install(again=True)
     assert project.record == first
+
+
+async def test_an_interrupted_build_says_that_nothing_was_deployed(
+    project: Project, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def interrupted(*_: object) -> None:
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(Bake, "run", interrupted)
+    with pytest.raises(asyncio.CancelledError):
+        await project.install(again=True)
+    assert "interrupted. No build was recorded, and no stack was deployed." in capsys.readouterr().err
 
 
 async def test_a_lost_build_keeps_its_tag_only_with_its_own_source(project: Project) -> None:

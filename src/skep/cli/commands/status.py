@@ -140,7 +140,8 @@ def _problem(problem: View, ready: set[str], limit: int | None) -> list[str]:
     now_s = time.time()
     services = [] if problem["kind"] == "workload" else problem["services"]
     more = f" and {len(services) - limit} more" if limit and len(services) > limit else ""
-    if ready.intersection(services) and problem["reason"] not in NODE_IS_UP:
+    are_unreachable = problem["kind"] != "stack" and problem["reason"] not in NODE_IS_UP
+    if are_unreachable and ready.intersection(services):
         more += " (READY above still counts the unreachable replicas)"
     is_yours = problem["attention"] != "under-way"
     pairs = (

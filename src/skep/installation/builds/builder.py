@@ -30,6 +30,8 @@ from skep.system.files import write_atomically
 
 CHECKS_AT_ONCE = 4
 
+_NOTHING_DEPLOYED = "No build was recorded, and no stack was deployed."
+
 
 class Freshness(Enum):
     """How a recorded build compares with its source as it is now."""
@@ -277,7 +279,11 @@ class FolderBuilder:
         except SkepError as error:
             if self._restores:
                 raise  # the other stacks go on
-            raise RejectedError(f"{error}\nNo build was recorded, and no stack was deployed.") from error
+            raise RejectedError(f"{error}\n{_NOTHING_DEPLOYED}") from error
+        except asyncio.CancelledError:
+            if not self._restores:
+                self._console.note("", f"The build was interrupted. {_NOTHING_DEPLOYED}")
+            raise
         records = {}
         for due in due_now:
             build = due.build
