@@ -321,6 +321,9 @@ class _Job:
         used = {"kib": -(-content.size_bytes // 1024), "entries": len(content.rows) or int(content.torn)}
         self._print(disk | used if self.volume else disk)
 
+    def _idle(self) -> Steps:
+        yield from self._wait(7 * 86400)
+
     def _init(self) -> Steps:
         yield from self._reach("Stat(<config/0000000000>)")
         if self.repository.password is not None:

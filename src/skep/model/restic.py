@@ -246,6 +246,11 @@ class Read:
 
 
 @dataclass(frozen=True, slots=True)
+class Idle:
+    """Do nothing for a week, so that restic can be run in the job's container. The caller removes the job."""
+
+
+@dataclass(frozen=True, slots=True)
 class ListSnapshots:
     """List what any cluster has saved of the volume, or of all volumes. Ends with `Listing`."""
 
@@ -292,10 +297,10 @@ class Measure:
     is_expected: bool = False
 
 
-_OfSets = Seal | ListSets | Forget | CopyVolume | SaveBuild | FetchBuild
+_OfSets = Seal | ListSets | Forget | CopyVolume | SaveBuild | FetchBuild | Idle
 Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
 
-ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild
+ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild | Idle
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
 
 

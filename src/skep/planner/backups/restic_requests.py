@@ -82,6 +82,7 @@ measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
     size=$(du -sk "$2" 2>/dev/null | cut -f1) entries=$(ls -A "$2" | wc -l)
     stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
+idle) sleep 604800 & wait $!; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
 backup)
     [ -d "$2" ] || exit {NO_VOLUME_CODE}
@@ -117,9 +118,9 @@ exit $code
 """
 """The entrypoint of every job, for busybox's shell. Users' text reaches it only as arguments and variables.
 
-Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume` or `read`. If the repository
-is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and SKEP_IDENTIFY
-print the repository's ID. It checks for a full disk itself, because restic's error cannot be logged on one.
+Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume`, `read` or `idle`. If the
+repository is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and
+SKEP_IDENTIFY print the repository's ID. It checks for a full disk itself, because restic cannot log its error on one.
 
 Each run of restic spends half a second on the key. restic names its cache after the repository's ID, so a job that has
 saved a snapshot takes the ID from the folder in which that is cached. Any other job asks restic.
@@ -318,6 +319,8 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
     match action:
         case restic.Init():
             return ["init"]
+        case restic.Idle():
+            return ["idle"]
         case restic.Lock():
             return ["cat", "config"]
         case restic.Backup(volume, read_all, part_of, dump_of):
