@@ -38,6 +38,7 @@ class Part:
     image: that which has written a database's files. A listing takes it from the snapshot, not from the seal.
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
+    uploaded_bytes: what all its passes have added to the repository, after compression. None in older sets.
     """
 
     volume: str
@@ -50,6 +51,7 @@ class Part:
     mount: str = ""
     source: str = ""
     image: str = ""
+    uploaded_bytes: int | None = None
 
     @property
     def is_dump(self) -> bool:
@@ -111,6 +113,12 @@ class BackupSet:
     @property
     def size_bytes(self) -> int:
         return sum(part.size_bytes for part in self.parts)
+
+    @property
+    def uploaded_bytes(self) -> int | None:
+        """The bytes that its parts have added to the repository, or None unless each of them tells."""
+        known = [part.uploaded_bytes for part in self.parts if part.uploaded_bytes is not None]
+        return sum(known) if len(known) == len(self.parts) else None
 
     @property
     def fault(self) -> str:

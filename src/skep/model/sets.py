@@ -229,6 +229,7 @@ class SetView:
     """A backup of a stack that can be restored.
 
     `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed.
+    `uploadedBytes` is what it has added to the repository, after compression. Null if that is unknown.
     """
 
     id: str
@@ -241,6 +242,7 @@ class SetView:
     proof: Proof | None = None
     proven_s: float = 0.0
     restore_s: float = 0.0
+    uploaded_bytes: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +266,23 @@ class StackBackupsView:
 
 
 @dataclass(frozen=True, slots=True)
+class SavedDump:
+    """A dump that was seen to reach its repository, in a backup that began at the wall time `set_s`.
+
+    `service` is the short name of its database, and `node_id` names the node that has saved it.
+    """
+
+    stack: str
+    service: str
+    volume: str
+    cluster: str
+    node_id: str
+    repository: str
+    set_id: str
+    set_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class StackTransferRecord:
     """The history of a stack's transfers, without their steps.
 
@@ -271,6 +290,7 @@ class StackTransferRecord:
     backup_due_s, drill_due_s: the latest due time that was ever dealt with, or 0.
     last_good, last_proof: the newest backup and drill that succeeded. They outlast the list.
         After a rebuild, `last_good` is the restore. If its repository is gone, it is `lost_backup`.
+    newer_dumps: the last dump of each volume that has had one since that backup. They outlast the list too.
     """
 
     stack: str
@@ -280,6 +300,7 @@ class StackTransferRecord:
     last_good: StackTransfer | None = None
     last_proof: StackTransfer | None = None
     lost_backup: StackTransfer | None = None
+    newer_dumps: tuple[SavedDump, ...] = ()
 
     @property
     def active(self) -> StackTransfer | None:
@@ -419,6 +440,7 @@ class StoredStackTransfers:
     unfrozen_due_s: float = 0.0
     job_marks: tuple[JobMark, ...] = ()
     unmarked: tuple[RestoredBackup, ...] = ()
+    newer_dumps: tuple[SavedDump, ...] = ()
 
     def named(self, id: str) -> StoredStackTransfer | None:
         return next((stored for stored in self.transfers if stored.transfer.id == id), None)

@@ -16,6 +16,7 @@ from skep.model.restic import Cause, JobFailure, JobState, Order, Repository
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import repository_health
 from skep.planner.backups.upkeep import node_of
+from skep.planner.sets.records import without_dump
 from skep.ports import Clock
 
 
@@ -69,6 +70,9 @@ class RepositoryHealth:
         for last in filter(None, (record.last_good or record.lost_backup for record in self.stacks.all())):
             if (last.repository, address_of(last.cluster, node_of(last))) == (repository.name, address):
                 await self.stacks.change(last.stack, lambda now: repository_health.with_loss(now, id, lost))
+        for dump in (dump for record in self.stacks.all() for dump in record.newer_dumps):
+            if lost and (dump.repository, address_of(dump.cluster, dump.node_id)) == (repository.name, address):
+                await self.stacks.change(dump.stack, partial(without_dump, lost=dump))
         await self.documents.update(
             new.name, new, lambda now: repository_health.with_id(now, address, id, lost, new.checked_s)
         )

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.sets import StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
+from skep.model.sets import SavedDump, StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
 from skep.model.transfers import Reservation
 from skep.planner.sets.records import reservation_of, with_change
 from skep.store.documents import STACK_TRANSFERS_PATH
@@ -79,10 +79,16 @@ class StackTransferRecords:
             last_good=None if is_repository_lost else document.last_good,
             last_proof=document.last_proof,
             lost_backup=document.last_good if is_repository_lost else None,
+            newer_dumps=document.newer_dumps,
         )
 
     def all(self) -> list[StackTransferRecord]:
         return [self.of(stack) for stack in sorted(self._documents.known)]
+
+    def newer_dumps(self, cluster: str) -> list[SavedDump]:
+        """The cluster's dumps that are newer than the last complete backups of their stacks."""
+        documents = self._documents.known.values()
+        return [dump for document in documents for dump in document.newer_dumps if dump.cluster == cluster]
 
     def _with_progress(self, transfer: StackTransfer) -> StackTransfer:
         """Add the progress from `show`, unless that is of another transfer or step."""

@@ -6,6 +6,7 @@ from itertools import takewhile
 
 from skep.model.backup_sets import BackupSet
 from skep.model.sets import (
+    SavedDump,
     SetView,
     StackPartView,
     StackStep,
@@ -62,7 +63,7 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
 
 
 def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
-    """Replace a transfer. Its success, and its use of the day's stop, are noted in the same write."""
+    """Replace a transfer. Its success, its saved dumps and its use of the day's stop are noted in the same write."""
     transfer = changed.transfer
     before = document.named(changed.transfer.id)
     good = document.last_good
@@ -70,6 +71,8 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     has_stopped_instead = transfer.freeze_fault and transfer.services and changed.volumes and changed.volumes.may_stop
     if transfer.is_active and transfer.due_s and has_stopped_instead:
         document = replace(document, unfrozen_due_s=transfer.due_s)
+    if transfer.is_active:
+        document = _with_saved_dumps(document, changed)
     has_just_succeeded = before and before.transfer.is_active and transfer.is_complete
     if not has_just_succeeded or transfer.source_stack:  # another stack's set is no backup of this one
         return document
@@ -82,7 +85,35 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     is_newer = good is None or (good.set_s < transfer.set_s and not is_future(transfer.set_s, transfer.ended_s))
     is_same = good is not None and good.set_id == transfer.set_id  # its seal has a rounded time, which may be later
     is_news = transfer.kind is StackTransferKind.BACKUP or (is_newer and not is_same)
-    return replace(document, last_good=transfer, lost_with="") if is_news else document
+    if not is_news:
+        return document
+    # A backup follows all dumps, whatever the clock says.
+    dumps = () if transfer.kind is StackTransferKind.BACKUP else document.newer_dumps
+    newer_dumps = tuple(dump for dump in dumps if dump.set_s > transfer.set_s)
+    return replace(document, last_good=transfer, lost_with="", newer_dumps=newer_dumps)
+
+
+def _with_saved_dumps(document: StoredStackTransfers, stored: StoredStackTransfer) -> StoredStackTransfers:
+    """Note the dumps of a running backup. They count at once, since its node may die before the files are saved."""
+    backup = stored.transfer
+    dumps = {dump.volume: dump for dump in document.newer_dumps}
+    for part in stored.saved_dumps:
+        dumps[part.volume] = SavedDump(
+            backup.stack,
+            part.service,
+            part.volume,
+            backup.cluster,
+            part.node_id,
+            backup.repository,
+            backup.set_id,
+            backup.set_s,
+        )
+    return replace(document, newer_dumps=tuple(dumps.values()))
+
+
+def without_dump(document: StoredStackTransfers, lost: SavedDump) -> StoredStackTransfers:
+    """Forget a dump whose repository is gone."""
+    return replace(document, newer_dumps=tuple(dump for dump in document.newer_dumps if dump != lost))
 
 
 def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
@@ -136,7 +167,8 @@ def listed_set(backup: BackupSet, repository: str) -> SetView:
         )
         for part in backup.parts
     )
-    return SetView(backup.id, backup.time_s, repository, parts, backup.size_bytes, backup.revision, backup.reason.value)
+    view = SetView(backup.id, backup.time_s, repository, parts, backup.size_bytes, backup.revision, backup.reason.value)
+    return replace(view, uploaded_bytes=backup.uploaded_bytes)
 
 
 def known_sets(record: StackTransferRecord) -> list[SetView]:
