@@ -10,6 +10,10 @@ STOP_DEADLINE_S = 600.0
 KEPT_MAX = 100_000
 """The most snapshots that one rule of `keep` may ask for. Hourly ones then reach back eleven years."""
 
+# The limits of a stack's `every`.
+EVERY_MIN_S = 300.0
+EVERY_MAX_S = 12 * 3600.0
+
 MANUAL_DAYS = 7
 """A backup that a user has asked for stays at least this long, whatever `keep` says."""
 
@@ -63,10 +67,14 @@ class StackPolicy(BackupPolicy):
     """The backups of a stack as one set. `while_` is the default of its volumes.
 
     drill: the schedule of its drills, in `timezone`. If empty, only a command starts one.
+    every_s: the interval of its *frequent* backups, which come beside the scheduled ones. 0 stands for none.
+    implied_keep: no file has written `keep`, so it comes from `every`.
     """
 
     before_release: BeforeRelease = False
     drill: str = ""
+    every_s: float = 0.0
+    implied_keep: bool = False
 
 
 @dataclass(frozen=True, slots=True)
