@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from skep.controller.features.dependencies import Server
-from skep.controller.operations.logs.stream import LogStream
+from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
 from skep.model.charts import ChartsView
@@ -386,16 +386,16 @@ class FrontDouble:
         env = {"Env": {"PASSWORD": "hidden"}} if hidden else {}
         return json.dumps({"Name": view.name, "Count": view.desired, **env}, separators=(",", ":"))
 
-    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
+    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> MergedLog:
         return await self.containers.server().open(name, options, cursor, failed)
 
     async def deployed(self, stack: str, only: Sequence[str]) -> Sequence[str]:
         return only or [member.id for member in (await self.view(Key(Kind.STACK, stack))).members]
 
-    async def open_previous(self, names: Sequence[str], options: LogOptions, cursor: str) -> LogStream:
+    async def open_previous(self, names: Sequence[str], options: LogOptions, cursor: str) -> MergedLog:
         raise NotFoundError(f"this server has no saved output of {', '.join(names)}")
 
-    async def open_several(self, *arguments: Any) -> LogStream:
+    async def open_several(self, *arguments: Any) -> MergedLog:
         return await self.containers.server().open_several(*arguments)
 
     async def announce(self, key: str, reason: str, message: str) -> None:

@@ -32,7 +32,7 @@ def _services() -> dict[str, dict[str, object]]:
         "healthcheck": {"test": "pg_isready -h 127.0.0.1 -U postgres", "interval": "2s", "retries": 100},
     }
     app = {"image": APP, "stop_signal": "SIGKILL", "deploy": ON_WORKER}
-    start = "chown -R 7 /config; mkdir /config/run; mkfifo /config/run/pipe; seq 1200; sleep 9999"
+    start = "chown -R 7 /config; mkdir /config/run; mkfifo /config/run/pipe; sleep 9999"
     return {
         "db": db | {"deploy": {"replicas": 1}},
         "app": app | {"command": ["sh", "-c", start], "volumes": ["files:/data"]},
@@ -122,12 +122,15 @@ def test_the_steps_of_the_guide_keep_every_row(shop: Stack, tmp_path: Path) -> N
 
 def test_the_files_of_an_image_do_not_count_and_a_backup_saves_the_log(shop: Stack) -> None:
     skep = shop.world.skep
-    shop.exec("app", "sh", "-c", "echo last evening >/proc/1/fd/1")
+    padding = "x" * 400
+    shop.exec("app", "sh", "-c", f"exec >/proc/1/fd/1; seq 30000 | sed s/$/{padding}/; echo last evening")
+    written = [*(f"{number}{padding}" for number in range(1, 30001)), "last evening"]
     assert "the snapshot is empty" in said(shop, "volume", "backup", "shop_files", *WAIT, code=0)
     skep.stop()
     skep.start()
     saved = skep.run("workload", "logs", "shop_app", "--previous", "--no-prefix").splitlines()
-    assert saved == [*map(str, range(202, 1201)), "last evening"]
+    assert saved == written[-len(saved) :]
+    assert 9e6 < sum(map(len, saved)) < 11e6
     assert "last evening" in skep.run("workload", "logs", "shop_app")
     day = skep.call("stack", "logs", "shop", "app", "--since", "24h", "--no-prefix")
     assert day.stdout.splitlines()[: len(saved)] == saved

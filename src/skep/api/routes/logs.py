@@ -16,7 +16,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import until_stop
 from skep.api.routes.events import HEARTBEAT, HEARTBEAT_S
 from skep.controller.operations.logs.previous import PreviousLogs
-from skep.controller.operations.logs.stream import LogStream, WorkloadLogs
+from skep.controller.operations.logs.stream import MergedLog, WorkloadLogs
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.logs import SECOND_NS, LogBatch, LogOptions
 
@@ -75,7 +75,7 @@ def log_options(tail: int | None, since: str, follow: bool, **selections: bool) 
     return LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)
 
 
-async def log_response(request: Request, opening: Coroutine[Any, Any, LogStream]) -> StreamingResponse:
+async def log_response(request: Request, opening: Coroutine[Any, Any, MergedLog]) -> StreamingResponse:
     """Open a log stream, and send it as server-sent events."""
     stream = await until_stop(request, opening)
     if stream is None:
@@ -91,7 +91,7 @@ class _LogResponse(StreamingResponse):
 
     media_type = "text/event-stream"
 
-    def __init__(self, request: Request, stream: LogStream) -> None:
+    def __init__(self, request: Request, stream: MergedLog) -> None:
         super().__init__(_events(request, stream), headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
         self._stream = stream
 
@@ -102,7 +102,7 @@ class _LogResponse(StreamingResponse):
             self._stream.close()
 
 
-async def _events(request: Request, stream: LogStream) -> AsyncIterator[bytes]:
+async def _events(request: Request, stream: MergedLog) -> AsyncIterator[bytes]:
     """The server-sent events of a log stream.
 
     The next batch is read only after the last one was sent, so a slow client slows the readers down.

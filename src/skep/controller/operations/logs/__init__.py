@@ -8,5 +8,5 @@ Read `stream.py` first. It merges one reader (`reader.py`) for each container, a
 through `connections.py`. `cursor.py` defines positions.
 
 `run_logs.py` opens the output of a job's run. `previous.py` saves a Swarm service's output before skep stops it,
-and `saved.py` serves output whose containers are gone, alone or as one more reader of a stream.
+which `recorder.py` reads and `packed.py` compresses. `saved.py` serves it as one more reader of a stream.
 """

@@ -3,32 +3,66 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 import msgspec
 
 from skep.controller.operations.logs.connections import RESPONSE_TIMEOUT_S, LogConnections
+from skep.controller.operations.logs.cursor import decode_cursor
+from skep.controller.operations.logs.packed import PackedLog, by_replica, newest
 from skep.controller.operations.logs.reader import source_of
-from skep.controller.operations.logs.saved import SavedOutput, last_lines
+from skep.controller.operations.logs.recorder import Recorder
+from skep.controller.operations.logs.saved import SavedOutput
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import ID_PREFIX_MIN, Replica, Replicas
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
-from skep.model.logs import SECOND_NS, LogBatch, LogLine, LogOptions, LogSource, LogWarning
+from skep.model.logs import SECOND_NS, LogLine, LogOptions, LogSource, LogWarning
 from skep.model.spec import Key, Kind
 from skep.ports import Clock, LogFiles
 from skep.system.logs import log
 
-LINES = 1000
-"""The lines that are saved of each replica."""
-
-LINE_LENGTH = 4000
-"""A longer line is cut, and ends in an ellipsis."""
+REPLICA_BYTES = 10 * 2**20
+WORKLOAD_BYTES = 4 * REPLICA_BYTES
+"""The output that is saved of each replica, and of all replicas of a workload together, before its compression."""
 
 READ_S = RESPONSE_TIMEOUT_S + 2
-"""The longest delay of a stop. The logs of the other nodes arrive once a silent one has been given up."""
+CATCH_UP_S = 2.0
+"""Together the longest delay of a stop. The first outlasts the wait for a silent node."""
+
+_OLD_LINES = 1000
+"""The lines of each replica in a file without `logs`."""
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    """The format of a workload's file. Earlier versions of skep wrote `lines` in place of `logs`.
+
+    saved_ns: the Unix time at which the file was written, or 0 if that is unknown.
+    """
+
+    logs: Sequence[PackedLog] = ()
+    warnings: Sequence[LogWarning] = ()
+    saved_ns: int = 0
+    lines: Sequence[tuple[LogSource, LogLine]] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Recording:
+    """The recorders of a workload's tasks. `fault` says why these could not be listed."""
+
+    key: Key
+    recorders: Sequence[Recorder] = ()
+    fault: str = ""
+
+    def warnings(self) -> list[LogWarning]:
+        """One warning for each cause, with all its replicas."""
+        replicas: dict[str, list[str]] = {self.fault: []} if self.fault else {}
+        for warning in (warning for recorder in self.recorders for warning in recorder.warnings):
+            replicas.setdefault(warning.message, []).extend(warning.replicas)
+        return [LogWarning(tuple(dict.fromkeys(names)), message) for message, names in replicas.items()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,59 +77,67 @@ class PreviousLogs:
     _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def save(self, workloads: Iterable[str]) -> None:
-        """Save the last lines of these workloads. A failure never keeps a service from stopping."""
-        if self.files:
-            await asyncio.gather(*(self._save(self.files, Key(Kind.WORKLOAD, name)) for name in workloads))
+        """Save the last output of these workloads. A failure never keeps a service from stopping."""
+        if not self.files:
+            return
+        keys = [Key(Kind.WORKLOAD, name) for name in workloads]
+        known = [key for key in keys if await self.catalog.get(key)]
+        recordings = await asyncio.gather(*map(self._record, known))
+        recorders = [recorder for recording in recordings for recorder in recording.recorders]
+        if any(recorder.is_long for recorder in recorders):  # that took seconds, in which all have written on
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CATCH_UP_S):
+                    await asyncio.gather(*(recorder.catch_up() for recorder in recorders))
+        for recording in recordings:
+            try:
+                await self._write(self.files, recording)
+            except SkepError as error:
+                log.warning("cannot save the output of a workload", workload=recording.key.name, error=str(error))
 
-    async def _save(self, files: LogFiles, key: Key) -> None:
-        """Add the workload's current output to its file.
+    async def _record(self, key: Key) -> _Recording:
+        """Read the logs of the workload's Swarm tasks. A stopped container of a plain Engine keeps its log."""
+        recording = _Recording(key, fault=f"it was not read within {READ_S:g} s before the stop")
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(READ_S):
+                    tasks = [replica for replica in await self.replicas.of_workload(key) if replica.task]
+                    size = _share(len({task.name for task in tasks}))
+                    recording = _Recording(key, [Recorder(self.connections, self.clock, task, size) for task in tasks])
+                    await asyncio.gather(*(recorder.record() for recorder in recording.recorders))
+        except SkepError as error:
+            return replace(recording, fault=str(error))
+        return recording
+
+    async def _write(self, files: LogFiles, recording: _Recording) -> None:
+        """Add a recording to its workload's file.
 
         Earlier lines stay until new ones push them out: the backup of a second volume stops a service again.
         """
-        if (document := await self.catalog.get(key)) is None:
+        new = {recorder.log.source: recorder.log for recorder in recording.recorders if recorder.log.blocks}
+        warnings = recording.warnings()
+        if not (new or warnings):
             return
-        new = await self._read(key)
-        if not (new.lines or new.warnings):
-            return
-        try:
-            async with self._writing:
-                old = _decoded(await files.read(document.uid))
-                read_again = set(new.sources)
-                lines = [*(entry for entry in old.lines if entry[0] not in read_again), *new.lines]
-                now_ns = int(self.clock.wall_s() * SECOND_NS)
-                data = msgspec.msgpack.encode(SavedOutput(last_lines(lines, LINES), new.warnings, now_ns))
-                await files.write(document.uid, data, {stored.uid for stored in await self.catalog.list(Kind.WORKLOAD)})
-        except SkepError as error:
-            log.warning("cannot save the output of a workload", workload=key.name, error=str(error))
+        async with self._writing:
+            uid = (await self.catalog.require(recording.key)).uid
+            old = {packed.source: packed for packed in _decoded(await files.read(uid)).logs}
+            replicas = by_replica((old | new).values())
+            logs = [packed for own in replicas for packed in reversed(newest(own, _share(len(replicas))))]
+            data = msgspec.msgpack.encode(_File(logs, warnings, int(self.clock.wall_s() * SECOND_NS)))
+            await files.write(uid, data, {stored.uid for stored in await self.catalog.list(Kind.WORKLOAD)})
 
-    async def _read(self, key: Key) -> SavedOutput:
-        """Read the last lines of the workload's Swarm tasks. A stopped container of a plain Engine keeps its log."""
-        batches: list[LogBatch] = []
-        warnings: list[LogWarning] = []
-        try:
-            async with asyncio.timeout(READ_S):
-                tasks = [replica for replica in await self.replicas.of_workload(key) if replica.task]
-                with closing(MergedLog(self.connections, self.clock, LogOptions(LINES), tasks, None)) as stream:
-                    while not (batches and batches[-1].last):
-                        if batch := await stream.read(READ_S):
-                            batches.append(batch)
-        except (SkepError, TimeoutError) as error:
-            warnings.append(LogWarning((), str(error) or f"it was not read within {READ_S:g} s before the stop"))
-        lines = [(source, _cut(line)) for batch in batches for source, line in batch.lines]
-        return SavedOutput(lines, [*warnings, *(warning for batch in batches for warning in batch.warnings)])
-
-    async def open(self, names: Collection[str], options: LogOptions, cursor: str = "") -> SavedOutput:
-        """The saved output of workloads or replicas, merged by time. A client with a `cursor` has all of it."""
+    async def open(self, names: Collection[str], options: LogOptions, cursor: str = "") -> MergedLog:
+        """Start reading the saved output of workloads or replicas."""
+        positions = decode_cursor(cursor) if cursor else None
         saved = _joined([await self._saved(name) for name in names])
-        if not (saved.lines or saved.warnings):
+        if not (saved.logs or saved.warnings):
             raise NotFoundError(
                 f"this server has no saved output of {', '.join(names) or 'these services'}. It saves that before it "
                 "stops a service of a Swarm. For the output of existing containers, omit --previous"
             )
-        return SavedOutput() if cursor else saved.part(options)
+        return MergedLog(self.connections, self.clock, options, (), positions, saved.part(options))
 
     async def of_removed(self, names: Collection[str], options: LogOptions, existing: Sequence[Replica]) -> SavedOutput:
-        """The saved output of the containers that are not among the `existing` ones, merged by time.
+        """The saved output of the containers that are not among the `existing` ones.
 
         Its warnings name the gaps after the options' start time. A request without that time asks only for the lines
         that are left, as with a rotated log.
@@ -108,38 +150,36 @@ class PreviousLogs:
             except NotFoundError:  # a service of a stack that is not deployed yet
                 continue
             except UnavailableError as error:
-                saved = SavedOutput(warnings=[LogWarning((name,), str(error))])
-            lines = [(source, line) for source, line in saved.lines if source.id not in readable]
-            gaps = [*_gaps(saved, options, readable)] if options.since_ns else []
-            outputs.append(SavedOutput(lines, gaps).part(options))
+                saved = _File(warnings=[LogWarning((name,), str(error))])
+            logs = SavedOutput([packed for packed in saved.logs if packed.source.id not in readable]).part(options).logs
+            outputs.append(SavedOutput(logs, [*_gaps(saved, logs, options.since_ns)] if options.since_ns else []))
         return _joined(outputs)
 
-    async def _saved(self, name: str) -> SavedOutput:
+    async def _saved(self, name: str) -> _File:
         key, selector = await self.replicas.split(name)
         saved = _decoded(await self.files.read((await self.catalog.require(key)).uid) if self.files else b"")
-        selected = {source for source in saved.sources if not selector or _is_selected(source, name, selector)}
-        return replace(saved, lines=[entry for entry in saved.lines if entry[0] in selected])
+        logs = [packed for packed in saved.logs if not selector or _is_selected(packed.source, name, selector)]
+        return replace(saved, logs=logs)
 
 
-def _joined(outputs: Sequence[SavedOutput]) -> SavedOutput:
-    lines = sorted((entry for output in outputs for entry in output.lines), key=lambda entry: entry[1].time_ns)
-    return SavedOutput(lines, [warning for output in outputs for warning in output.warnings])
+def _share(replicas: int) -> int:
+    """The bytes that are saved of each replica of a workload."""
+    return min(REPLICA_BYTES, WORKLOAD_BYTES // max(1, replicas))
 
 
-def _gaps(saved: SavedOutput, options: LogOptions, readable: Collection[str]) -> Iterator[LogWarning]:
-    """The output that the options select, and that a stop has deleted. `readable` has the IDs of existing sources."""
-    if not saved.saved_ns or options.since_ns < saved.saved_ns:
+def _joined(outputs: Sequence[SavedOutput | _File]) -> SavedOutput:
+    logs = [packed for output in outputs for packed in output.logs]
+    return SavedOutput(logs, [warning for output in outputs for warning in output.warnings])
+
+
+def _gaps(saved: _File, selected: Sequence[PackedLog], since_ns: int) -> Iterator[LogWarning]:
+    """The output after this time that a stop has deleted. `selected` is the requested part of the file."""
+    if not saved.saved_ns or since_ns < saved.saved_ns:
         yield from saved.warnings
-    if options.tail is not None and options.tail <= LINES:
-        return
-    by_replica = defaultdict(list)
-    for source, line in saved.lines:
-        by_replica[source.replica].append((source, line))
-    for replica, lines in by_replica.items():
-        source, first = lines[0]
-        if len(lines) >= LINES and options.since_ns < first.time_ns and source.id not in readable:
-            cause = f"a stop deleted the lines before {time_text(first.time_ns / SECOND_NS)}"
-            yield LogWarning((replica,), f"{cause}. skep saves only the last {LINES:,}")
+    for packed in selected:
+        if packed.is_cut:
+            cause = f"a stop deleted the lines before {time_text(packed.blocks[0].first_ns / SECOND_NS)}"
+            yield LogWarning((packed.source.replica,), f"{cause}. skep saves only the end of a long log")
 
 
 def _is_selected(source: LogSource, name: str, selector: str) -> bool:
@@ -147,12 +187,20 @@ def _is_selected(source: LogSource, name: str, selector: str) -> bool:
     return is_id or selector == source.node or name in (source.replica, f"{source.replica}@{source.node}")
 
 
-def _cut(line: LogLine) -> LogLine:
-    return line._replace(text=f"{line.text[:LINE_LENGTH]}…") if len(line.text) > LINE_LENGTH else line
-
-
-def _decoded(data: bytes) -> SavedOutput:
+def _decoded(data: bytes) -> _File:
     try:
-        return msgspec.msgpack.decode(data, type=SavedOutput) if data else SavedOutput()
+        saved = msgspec.msgpack.decode(data, type=_File) if data else _File()
     except (msgspec.MsgspecError, ValueError):
-        return SavedOutput(warnings=[LogWarning((), "the file with the saved output is damaged")])
+        return _File(warnings=[LogWarning((), "the file with the saved output is damaged")])
+    return replace(saved, logs=[*_packed(saved.lines)], lines=()) if saved.lines else saved
+
+
+def _packed(old_lines: Sequence[tuple[LogSource, LogLine]]) -> Iterator[PackedLog]:
+    """The lines of an earlier version's file, by container."""
+    by_source = defaultdict(list)
+    for source, line in old_lines:
+        by_source[source].append(line)
+    for logs in by_replica(PackedLog(source).with_lines(lines) for source, lines in by_source.items()):
+        oldest, *newer = reversed(logs)
+        yield replace(oldest, is_cut=sum(packed.count for packed in logs) >= _OLD_LINES)
+        yield from newer

@@ -1,76 +1,66 @@
-"""The output of containers that no longer exist, as a stream or as a part of one."""
+"""The output of containers that no longer exist, as a part of a stream."""
 
-from collections import Counter, deque
+import heapq
+from collections import deque
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass
 
-from skep.controller.operations.logs.cursor import Position, encode_cursor, lines_after
-from skep.model.logs import LogBatch, LogLine, LogOptions, LogSource, LogWarning
-
-Lines = Sequence[tuple[LogSource, LogLine]]
+from skep.controller.operations.logs.cursor import Position, lines_after
+from skep.controller.operations.logs.packed import PackedLog, by_replica
+from skep.controller.operations.logs.reader import DISORDER_NS
+from skep.model.logs import LogLine, LogOptions, LogSource, LogWarning
 
 
 @dataclass(frozen=True, slots=True)
 class SavedOutput:
-    """A stream of one batch. The fields are the format of the files of `previous.py`.
+    """The logs of removed containers, and the reasons why some output is missing."""
 
-    saved_ns: the Unix time at which the file was written, or 0 if that is unknown.
-    """
-
-    lines: Lines = ()
+    logs: Sequence[PackedLog] = ()
     warnings: Sequence[LogWarning] = ()
-    saved_ns: int = 0
-
-    @property
-    def sources(self) -> list[LogSource]:
-        return [*dict.fromkeys(source for source, _ in self.lines)]
 
     def part(self, options: LogOptions) -> "SavedOutput":
-        """The lines that the options' tail and start time select."""
-        tail = self.lines if options.tail is None else last_lines(self.lines, options.tail)
-        return SavedOutput([(source, line) for source, line in tail if line.time_ns >= options.since_ns], self.warnings)
-
-    async def read(self, timeout_s: float) -> LogBatch:
-        return LogBatch(self.lines, self.warnings, encode_cursor({}), last=True)
-
-    def close(self) -> None:
-        pass
+        """The lines that the options' start time selects from the tail of each replica."""
+        parts = []
+        for logs in by_replica(self.logs):
+            newer = 0
+            for log in logs:
+                tail = log if options.tail is None else log.tail(options.tail - newer)
+                parts.append(tail.since(options.since_ns))
+                newer += log.count
+        kept = (log for log in reversed(parts) if log.blocks)
+        return SavedOutput(sorted(kept, key=lambda log: log.blocks[0].first_ns), self.warnings)
 
 
 class SavedReader:
-    """The saved lines within a merged stream, which takes them as from a `LogReader`."""
+    """The saved lines within a merged stream, which takes them as from a `LogReader`.
+
+    `lines` holds only the next line, and `source` is its source.
+    """
 
     in_backlog = False
     """The stream never has to wait for these lines."""
 
-    def __init__(self, saved: Lines, start: Position) -> None:
-        """`saved` must be sorted by time."""
-        is_new = lines_after(start)
-        rest = [(source, line) for source, line in saved if is_new(line)]
-        self.sources = deque(source for source, _ in rest)
-        self.lines = deque(line for _, line in rest)
-        self.position = copy(start)
+    source: LogSource
 
-    @property
-    def source(self) -> LogSource:
-        """The source of the next line."""
-        return self.sources[0]
+    def __init__(self, logs: Sequence[PackedLog], start: Position) -> None:
+        is_new = lines_after(start)
+        from_ns = max(start.stdout, start.stderr).time_ns - DISORDER_NS
+        merged = heapq.merge(*(log.lines(from_ns) for log in logs), key=lambda entry: entry[1].time_ns)
+        self._rest = (entry for entry in merged if is_new(entry[1]))
+        self.sources = [log.source for log in logs]
+        self.lines: deque[LogLine] = deque()
+        self.position = copy(start)
+        self._fetch()
 
     def take(self) -> LogLine:
         """Remove the oldest line."""
-        self.sources.popleft()
         line = self.lines.popleft()
         self.position.advance(line)
+        self._fetch()
         return line
 
-
-def last_lines(lines: Lines, count: int) -> Lines:
-    """The last lines of each replica."""
-    left = Counter(source.replica for source, _ in lines)
-    kept = []
-    for source, line in lines:
-        if left[source.replica] <= count:
-            kept.append((source, line))
-        left[source.replica] -= 1
-    return kept
+    def _fetch(self) -> None:
+        if entry := next(self._rest, None):
+            self.source, line = entry
+            self.lines.append(line)

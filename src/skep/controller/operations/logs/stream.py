@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import Position, cursor_key, decode_cursor, encode_cursor
+from skep.controller.operations.logs.packed import PackedLog
 from skep.controller.operations.logs.reader import BUFFER_BYTES, EXITED, REMOVED, LogReader, ReaderContext, size_of
 from skep.controller.operations.logs.saved import SavedOutput, SavedReader
 from skep.controller.operations.node_engines import Replica, Replicas, task_replica
@@ -114,7 +115,7 @@ class WorkloadLogs:
         self._canaries: dict[str, SavedLog] = {}
         self._rolled_back: dict[str, SavedLog] = {}
 
-    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> "LogStream":
+    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> "MergedLog":
         """Start reading the logs of `web` or `web.3`. `failed` selects only the container that failed last."""
         positions = decode_cursor(cursor) if cursor else None
         listing = self._listing(name)
@@ -122,13 +123,13 @@ class WorkloadLogs:
             replicas = await listing.get(missing_ok=bool(cursor))
         except NotFoundError:
             if failed and name in self._rolled_back:
-                return self._rolled_back[name].output.part(options)
-            if failed or not (await self._read_saved([name], LogOptions(), ())).lines:
+                return self._open_kept(self._rolled_back[name], options)
+            if failed or not (await self._read_saved([name], LogOptions(), ())).logs:
                 raise
             replicas = ()
         if failed:
             if (canary := self._canaries.get(name)) and canary.is_last_failure(replicas):
-                return canary.output.part(options)
+                return self._open_kept(canary, options)
             replicas = _last_failed(replicas)
         saved = _NOTHING_SAVED if failed else await self._read_saved([name], options, replicas)
         log = MergedLog(self._connections, self._clock, options, replicas, positions, saved)
@@ -155,6 +156,9 @@ class WorkloadLogs:
             log.watch(replicas)
         return log
 
+    def _open_kept(self, kept: SavedLog, options: LogOptions) -> "MergedLog":
+        return MergedLog(self._connections, self._clock, options, (), None, kept.output.part(options))
+
     def _listing(self, name: str) -> _Listing:
         return self._listings.setdefault(name, _Listing(self._replicas, self._clock, name))
 
@@ -177,7 +181,7 @@ class WorkloadLogs:
                 if batch.last:
                     break
         source = LogSource(name, replica.node_name, "")
-        kept[workload] = SavedLog(replica.created_s, SavedOutput([(source, line) for line in lines]))
+        kept[workload] = SavedLog(replica.created_s, SavedOutput([PackedLog(source).with_lines(lines)]))
         if len(kept) > CANARIES_MAX:
             del kept[next(iter(kept))]
 
@@ -213,10 +217,10 @@ class MergedLog:
     ) -> None:
         """Start reading the replicas. `positions` are those of a cursor, or None for a new stream.
 
-        `saved` is the output of removed containers, sorted by time.
+        `saved` is the output of removed containers.
         """
         saved_start = Position() if positions is None else positions.pop(_SAVED_KEY, None)
-        self._saved = SavedReader(saved.lines, saved_start) if saved_start else SavedReader((), Position())
+        self._saved = SavedReader(saved.logs, saved_start) if saved_start else SavedReader((), Position())
         self._gaps = saved.warnings if positions is None else ()
         if positions is None:
             positions = {} if options.tail is None else dict.fromkeys(_with_logs(replicas))
@@ -244,7 +248,7 @@ class MergedLog:
 
     @property
     def sources(self) -> list[LogSource]:
-        return [*dict.fromkeys(self._saved.sources), *(reader.source for reader in self._readers.values())]
+        return [*self._saved.sources, *(reader.source for reader in self._readers.values())]
 
     def close(self) -> None:
         for task in self._tasks():
@@ -352,7 +356,3 @@ def _merge(readers: Sequence[LogReader | SavedReader]) -> list[tuple[LogSource, 
         elif reader.in_backlog:
             break
     return merged
-
-
-LogStream = MergedLog | SavedOutput
-"""The output of containers. The caller must close it."""
