@@ -84,7 +84,7 @@ class StackTransferRequest:
     must_be_quick: a backup also saves only its dumps if its files take long, or fail.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it then saves only its dumps.
     without_files: why a backup saves only its dumps, if that is known beforehand. A scheduled one then fails with this.
-    gives_way: as in `StackTransfer`.
+    gives_way, is_frequent: as in `StackTransfer`.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     source_stack: a restore reads the sets of this other stack.
@@ -115,6 +115,7 @@ class StackTransferRequest:
     may_stop: bool = True
     without_files: str = ""
     selected: tuple[str, ...] = ()
+    is_frequent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +150,7 @@ class StackTransfer:
     `givesWay` marks the drill that skep starts for the first set of a recipe or image: a deploy or another transfer
     ends it as skipped. `dumpsOnly` marks a backup that saves dumps and no complete set, even if it succeeds, and a
     restore from such dumps. `selected` are the services to which a restore is limited.
+    `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     The other fields are those of a volume's transfer.
     """
 
@@ -187,6 +189,7 @@ class StackTransfer:
     selected: tuple[str, ...] = ()
     freeze_fault: str = ""
     frozen_s: float = 0.0
+    is_frequent: bool = False
 
     @property
     def is_active(self) -> bool:
@@ -290,6 +293,7 @@ class StackTransferRecord:
     backup_due_s, drill_due_s: the latest due time that was ever dealt with, or 0.
     last_good, last_proof: the newest backup and drill that succeeded. They outlast the list.
         After a rebuild, `last_good` is the restore. If its repository is gone, it is `lost_backup`.
+    frequent_since_s: the wall time since which frequent backups are in force, or 0 if they are not.
     newer_dumps: the last dump of each volume that has had one since that backup. They outlast the list too.
     """
 
@@ -300,11 +304,22 @@ class StackTransferRecord:
     last_good: StackTransfer | None = None
     last_proof: StackTransfer | None = None
     lost_backup: StackTransfer | None = None
+    frequent_since_s: float = 0.0
     newer_dumps: tuple[SavedDump, ...] = ()
 
     @property
     def active(self) -> StackTransfer | None:
         return next((transfer for transfer in self.transfers if transfer.is_active), None)
+
+    @property
+    def ordinary(self) -> tuple[StackTransfer, ...]:
+        """The transfers without the frequent backups."""
+        return tuple(transfer for transfer in self.transfers if not transfer.is_frequent)
+
+    @property
+    def active_ordinary(self) -> StackTransfer | None:
+        """The active transfer, unless that is a frequent backup."""
+        return next((transfer for transfer in self.ordinary if transfer.is_active), None)
 
     def named(self, id: str) -> StackTransfer | None:
         return next((transfer for transfer in self.transfers if transfer.id == id), None)
@@ -440,6 +455,7 @@ class StoredStackTransfers:
     unfrozen_due_s: float = 0.0
     job_marks: tuple[JobMark, ...] = ()
     unmarked: tuple[RestoredBackup, ...] = ()
+    frequent_since_s: float = 0.0
     newer_dumps: tuple[SavedDump, ...] = ()
 
     def named(self, id: str) -> StoredStackTransfer | None:
