@@ -8,6 +8,19 @@ from skep.model.app_jobs import scratch_name
 FREEZE_MAX_S = 10
 """The longest freeze. A dependant whose health check calls the frozen service survives this, but not 30 s."""
 
+FREQUENT_FREEZE_MAX_S = 2
+"""The longest freeze of a frequent backup, which visitors meet all day."""
+
+
+def freeze_max_s(*, is_frequent: bool) -> int:
+    """The longest freeze of a backup."""
+    return FREQUENT_FREEZE_MAX_S if is_frequent else FREEZE_MAX_S
+
+
+def staging_max_s(*, is_frequent: bool) -> float:
+    """The part of the longest freeze that staging may take. The thaw needs the rest."""
+    return FREQUENT_FREEZE_MAX_S - 0.5 if is_frequent else FREEZE_MAX_S - 1
+
 
 class FreezeAction(StrEnum):
     """The actions of one attempt in their order, and the clean-up after the last attempt."""
@@ -29,6 +42,8 @@ class FreezeOrder:
     owner: the backup's unique ID, of letters and digits.
     attempt: counts from 1.
     stages_all: a freeze also stages the volumes that have not changed.
+    is_frequent: the freeze has the shorter limit, and the scans around it have a low priority.
+    is_last: a spoiled attempt is not repeated, so a freeze copies whole volumes as far as they fit.
     """
 
     action: FreezeAction
@@ -36,6 +51,8 @@ class FreezeOrder:
     attempt: int
     volumes: tuple[str, ...]
     stages_all: bool = False
+    is_frequent: bool = False
+    is_last: bool = False
 
 
 class FreezeState(StrEnum):
@@ -47,8 +64,26 @@ class FreezeState(StrEnum):
     DONE = "done"
     DISTURBED = "disturbed"
     """The attempt does not count, and another one may succeed."""
+    TIMED_OUT = "timed-out"
+    """The host has ended a freeze at its limit, although the estimate had fitted."""
     FAILED = "failed"
     """Another attempt would fail too."""
+
+
+@dataclass(frozen=True, slots=True)
+class LongFreeze:
+    """A host's estimate of a freeze that is too long for a frequent backup, and maybe for any.
+
+    `volume` takes most of the `seconds`. It has `fileCount` files, of which `copiedBytes` must be copied.
+    `file` is the path in it of the largest file that has changed, and `sizeBytes` is the size of that.
+    """
+
+    seconds: float
+    volume: str
+    file: str = ""
+    size_bytes: int = 0
+    file_count: int = 0
+    copied_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +98,7 @@ class FreezeReport:
     why: str = ""
     staged: tuple[str, ...] = ()
     frozen_s: float = 0.0
+    long_freeze: LongFreeze | None = None
 
 
 def staged_name(owner: str, volume: str) -> str:

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Literal, Self
 
 from skep.model.backup_policy import STOP_DEADLINE_S, While
+from skep.model.freezes import LongFreeze
 from skep.model.stack import Dependency
 
 
@@ -163,6 +164,7 @@ class Transfer:
     gives no IDs for them. `lock` names the holder of the repository's lock, while the step waits for that.
     `freezeFault` says why a backup could not freeze its writers. It then stops them if it may, and otherwise fails.
     `frozenSeconds` is its longest freeze. `killed` are the writers that Docker was seen to kill in its stop.
+    `longFreeze` is the estimate of its last freeze, if that was long.
     """
 
     id: str
@@ -200,6 +202,7 @@ class Transfer:
     freeze_fault: str = ""
     frozen_s: float = 0.0
     killed: tuple[str, ...] = ()
+    long_freeze: LongFreeze | None = None
 
     @property
     def is_active(self) -> bool:
@@ -282,6 +285,7 @@ class TransferRecord:
     damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
     excused_s: the latest due time at which the volume had no data, because its service waited for a restore.
     unfrozen_due_s: the due time of the last scheduled backup that stopped the writers because it could not freeze them.
+    unfrozen: the first and the last backup that could not freeze, since one that could. Frequent ones do not count.
     """
 
     cluster: str
@@ -295,6 +299,7 @@ class TransferRecord:
     lost_backup: Transfer | None = None
     excused_s: float = 0.0
     unfrozen_due_s: float = 0.0
+    unfrozen: tuple[Transfer, ...] = ()
 
     @property
     def active(self) -> Transfer | None:
@@ -389,6 +394,7 @@ class StackVolumesRequest:
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     selected: the services to whose volumes a restore is limited, by their short names.
     awaits_dumps: a backup begins beside the stack's dumps, and takes only drafts until they are written.
+    is_frequent: as in `StoredTransfer`.
     """
 
     kind: TransferKind
@@ -408,6 +414,7 @@ class StackVolumesRequest:
     may_stop: bool = True
     selected: tuple[str, ...] = ()
     awaits_dumps: bool = False
+    is_frequent: bool = False
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -500,6 +507,8 @@ class StoredTransfer:
     attempt: the number of its attempts so far.
     staged_on: the IDs of the nodes that may have its staged copies, until these are removed.
     may_stop: it stops the writers if it cannot freeze them.
+    is_frequent: it serves a policy's `every`, so it has a low priority and a shorter freeze.
+    has_timed_out: a host has ended one of its freezes at the limit.
 
     For the volumes of a stack:
 
@@ -544,6 +553,8 @@ class StoredTransfer:
     may_stop: bool = True
     awaits_dumps: bool = False
     dumped_s: float = 0.0
+    is_frequent: bool = False
+    has_timed_out: bool = False
 
     @property
     def unhindered_s(self) -> float:
@@ -636,6 +647,7 @@ class StoredTransfers:
     excused_s: float = 0.0
     dependants: tuple[str, ...] = ()
     unfrozen_due_s: float = 0.0
+    unfrozen: tuple[Transfer, ...] = ()
 
     def named(self, id: str) -> StoredTransfer | None:
         """The transfer with this ID, if it is still kept."""

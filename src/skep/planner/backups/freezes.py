@@ -19,12 +19,14 @@ from zoneinfo import ZoneInfo
 
 from skep.model.backup_policy import BackupPolicy
 from skep.model.durations import duration_text
-from skep.model.freezes import FREEZE_MAX_S, FreezeAction, FreezeOrder, FreezeReport, FreezeState
+from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState, freeze_max_s
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
+from skep.planner.backups.long_freezes import cause_text, is_too_long
 from skep.planner.backups.orders import owner_of
 
 ATTEMPTS_MAX = 3
+"""The attempts of a backup. Its first freeze that times out is repeated even after these, unless it is frequent."""
 
 SHORTEST_DAY_S = 23 * 3600.0
 
@@ -98,7 +100,8 @@ def plan_lines(stored: StoredTransfer) -> Iterator[str]:
     for item in frozen:
         yield f"copy volume {item.volume} from {item.home} to repository {repository} while its services run"
     if frozen:
-        yield f"if files have changed meanwhile, freeze their writers for at most {FREEZE_MAX_S}s, and copy the changes"
+        limit_s = freeze_max_s(is_frequent=stored.is_frequent)
+        yield f"if files have changed meanwhile, freeze their writers for at most {limit_s}s, and copy the changes"
 
 
 # --- The hosts
@@ -109,7 +112,15 @@ def order_for(stored: StoredTransfer, node_id: str, action: FreezeAction) -> Fre
     items = [item for item in stored.items if item.is_frozen and item.home_id == node_id]
     volumes = tuple(item.volume for item in items)
     lacks_draft = action is FreezeAction.FREEZE and not all(item.snapshot for item in items)
-    return FreezeOrder(action, owner_of(stored), stored.attempt, volumes, stages_all=lacks_draft)
+    return FreezeOrder(
+        action,
+        owner_of(stored),
+        stored.attempt,
+        volumes,
+        stages_all=lacks_draft,
+        is_frequent=stored.is_frequent,
+        is_last=stored.attempt >= ATTEMPTS_MAX,
+    )
 
 
 def due_orders(stored: StoredTransfer) -> dict[str, FreezeOrder]:
@@ -128,7 +139,13 @@ class HostsVerdict:
     why: str = ""
 
 
-_PRECEDENCE = (FreezeState.RUNNING, FreezeState.FAILED, FreezeState.UNREACHABLE, FreezeState.DISTURBED)
+_PRECEDENCE = (
+    FreezeState.RUNNING,
+    FreezeState.FAILED,
+    FreezeState.UNREACHABLE,
+    FreezeState.TIMED_OUT,
+    FreezeState.DISTURBED,
+)
 
 
 def verdict_of(
@@ -142,14 +159,19 @@ def verdict_of(
     id = min(open_nodes, key=lambda id: _PRECEDENCE.index(reports[id].state))
     state = reports[id].state
     why = reports[id].why
+    long_freeze = reports[id].long_freeze
     if state is FreezeState.RUNNING and abs(now_s - stored.since_s) >= ACTION_S:
         state = FreezeState.FAILED
         why = f"its host was still busy after {duration_text(ACTION_S)}"
     elif state is FreezeState.UNREACHABLE and idle_s >= UNREACHABLE_S:
         state = FreezeState.FAILED
+    elif state is FreezeState.FAILED and long_freeze and is_too_long(long_freeze, is_frequent=stored.is_frequent):
+        why = cause_text(long_freeze)
+    elif state is FreezeState.TIMED_OUT:
+        state = FreezeState.FAILED if stored.has_timed_out or stored.is_frequent else FreezeState.DISTURBED
     elif state is FreezeState.DISTURBED and stored.attempt >= ATTEMPTS_MAX:
         state = FreezeState.FAILED
-        why = f"in the last of {ATTEMPTS_MAX} attempts, {why}"
+        why = f"in the last of {stored.attempt} attempts, {why}"
     return HostsVerdict(state, f"cannot freeze the writers on {names[id]}: {why}")
 
 
@@ -164,11 +186,17 @@ def begun_attempt(stored: StoredTransfer) -> StoredTransfer:
 
 
 def with_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
-    """Note the volumes that the hosts have staged, and the longest freeze so far."""
+    """Note the volumes that the hosts have staged, their estimates and timeouts, and the longest freeze so far."""
     staged = {volume for report in reports.values() for volume in report.staged}
     stored = stored.with_items(
         replace(item, is_staged=True) if item.volume in staged else item for item in stored.items
     )
+    if any(report.state is FreezeState.TIMED_OUT for report in reports.values()):
+        stored = replace(stored, has_timed_out=True)
+    if stored.transfer.step is TransferStep.FREEZE:
+        estimates = (report.long_freeze for report in reports.values() if report.long_freeze)
+        longest = max(estimates, key=lambda estimate: estimate.seconds, default=None)
+        stored = replace(stored, transfer=replace(stored.transfer, long_freeze=longest))
     frozen_s = max([stored.transfer.frozen_s, *(report.frozen_s for report in reports.values())])
     return replace(stored, transfer=replace(stored.transfer, frozen_s=frozen_s))
 

@@ -244,6 +244,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         may_stop=request.may_stop,
         selected=request.selected,
         awaits_dumps=request.awaits_dumps,
+        is_frequent=request.is_frequent,
     )
 
 

@@ -4,24 +4,29 @@
 #     freeze.sh ACTION ATTEMPT VOLUME...
 #
 # Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state.
+# Before that, a freeze prints "estimate MS VOLUME FILES COPIED_KIB LARGEST_KIB LARGEST_FILE" for each changed volume.
 #
 # A staged copy has real copies of the *hot* files, which have changed since the watch began, and hard links to the
 # *cold* ones. Links are live data, so nothing may write to a file in a staged copy.
 set -euo pipefail
 shopt -s inherit_errexit
 export LC_ALL=C
-: "${STAGED_PREFIX:?}" "${STAGES_ALL:?}" "${LIMIT_S:?}"
+: "${STAGED_PREFIX:?}" "${STAGES_ALL:?}" "${LIMIT_S:?}" "${STAGING_MS:=9000}" "${IS_LAST:=no}"
 
 readonly action=$1 attempt=$2 volumes=("${@:3}") work=$PWD
 readonly UNIT=skep-freeze.service
 readonly LABEL=skep.staged
-readonly STAGING_S=$((LIMIT_S - 1)) # the thaw takes time too
-readonly INTERRUPTED=75             # the exit code of `stage` if a writer did not stay frozen
+readonly INTERRUPTED=75 # the exit code of `stage` if a writer did not stay frozen
+
+readonly UNIT_SETTINGS=(
+  --setenv "PATH=$PATH" --setenv "DOCKER_HOST=$DOCKER_HOST" --setenv "LIMIT_S=$LIMIT_S" --setenv "IS_LAST=$IS_LAST"
+  --setenv "STAGED_PREFIX=$STAGED_PREFIX" --setenv "STAGES_ALL=$STAGES_ALL" --setenv "STAGING_MS=$STAGING_MS"
+)
 
 # The speeds of a small server, from which a freeze is estimated.
 readonly LINKS_PER_MS=50 FILES_PER_MS=5 KIB_PER_MS=100
 readonly RESERVE_KIB=65536
-readonly EXTRAS_UNTIL_MS=5000 # optional work must not bring a freeze near its limit
+readonly EXTRAS_UNTIL_MS=$((LIMIT_S * 500)) # optional work must not bring a freeze near its limit
 
 frozen_ms=0
 
@@ -73,13 +78,17 @@ is_unchanged() {
 readonly HOT=('(' -cnewer "$work/watch.time" -o -newer "$work/first.time" ! -newer "$work/watch.time" ')')
 
 # Prints the milliseconds and KiB that staging takes with links, and then those of a full copy.
+# A second line has the number of files, and the KiB and path of the largest hot one.
 estimate() {
-  { find "$1/live/" '(' -type d -o "${HOT[@]}" ')' -printf 'hot %k\n' -o -printf 'cold %k\n' 2>/dev/null || true; } |
+  { find "$1/live/" '(' -type d -o "${HOT[@]}" ')' -printf 'hot %k %P\0' -o -printf 'cold %k\0' 2>/dev/null || true; } |
+    tr '\n\0' '?\n' |
     awk -v links=$LINKS_PER_MS -v files=$FILES_PER_MS -v speed=$KIB_PER_MS '
       { count[$1]++; kib[$1] += $2; total += $2 }
+      $1 == "hot" && $2 >= most { most = $2; largest = substr($0, 5) }
       END {
         printf "%.0f %.0f ", NR / links + count["hot"] / files + kib["hot"] / speed, kib["hot"]
         printf "%.0f %.0f\n", NR / files + total / speed, total
+        print NR, largest
       }'
 }
 
@@ -152,31 +161,58 @@ plan_work() {
 
 # Plans to stage the changed volumes. Ends the action if they cannot fit.
 plan_changed() {
-  local volume entry ms kib full_ms full_kib
+  local volume entry ms kib full_ms full_kib files largest
   for volume in "${volumes[@]}"; do
     entry=volumes/$volume
     [[ -e $entry/changed ]] || continue
     estimate "$entry" >"$entry/estimate"
-    read -r ms kib full_ms full_kib <"$entry/estimate"
-    if shows_changes "$entry"; then
-      plan_work "$ms" "$kib"
-    else
+    {
+      read -r ms kib full_ms full_kib
+      read -r files largest
+    } <"$entry/estimate"
+    if ! shows_changes "$entry"; then
       touch "$entry/full"
-      plan_work "$full_ms" "$full_kib"
+      ms=$full_ms
+      kib=$full_kib
     fi
+    plan_work "$ms" "$kib"
+    echo "estimate $ms $volume $files $kib $largest"
     staged+=("$volume")
     has_room "$volume" 0 || finish failed "the disk is too full to stage $((total_kib / 1024))MiB"
   done
-  if ((total_ms > STAGING_S * 1000)); then
+  if ((total_ms > STAGING_MS)); then
     finish failed "staging ${staged[*]} would take about $((total_ms / 1000 + 1))s, with $((total_kib / 1024))MiB to copy"
   fi
 }
 
+# Prints the estimate up to which optional work is added. The last attempt may use all its time, since a stop is worse.
+extras_limit_ms() {
+  local wanted_ms=$((total_ms + (attempt == 1 ? 500 : 3000)))
+  if [[ $IS_LAST == yes ]]; then
+    echo "$STAGING_MS"
+  elif has_timed_out; then
+    echo 0
+  else
+    echo $((wanted_ms < EXTRAS_UNTIL_MS ? wanted_ms : EXTRAS_UNTIL_MS))
+  fi
+}
+
+has_timed_out() {
+  grep -qsx timeout unit.result
+}
+
+# Prints the volumes. Those whose links have spoiled an attempt come first.
+neediest_first() {
+  local volume
+  for volume in "${volumes[@]}"; do [[ ! -e spoiled.$volume ]] || echo "$volume"; done
+  for volume in "${volumes[@]}"; do [[ -e spoiled.$volume ]] || echo "$volume"; done
+}
+
 # Spends spare time on work that avoids another attempt: full copies, and from the second attempt on, unchanged volumes.
 plan_extras() {
-  local volume entry ms kib full_ms full_kib limit_ms=$((total_ms + (attempt == 1 ? 500 : 3000)))
-  ((limit_ms <= EXTRAS_UNTIL_MS)) || limit_ms=$EXTRAS_UNTIL_MS
-  for volume in "${volumes[@]}"; do
+  local volume entry ms kib full_ms full_kib limit_ms
+  limit_ms=$(extras_limit_ms)
+  for volume in $(neediest_first); do
     entry=volumes/$volume
     [[ -e $entry/changed ]] || estimate "$entry" >"$entry/estimate"
     read -r ms kib full_ms full_kib <"$entry/estimate"
@@ -201,16 +237,15 @@ run_unit() {
   rm -f frozen.ms thawed.ms unit.result
   systemd-run --quiet --wait --collect --unit "$UNIT" --description "skep: freeze for a backup" \
     --property "WorkingDirectory=$work" --property "StandardError=append:$work/unit.errors" \
-    --property "RuntimeMaxSec=$STAGING_S" --property KillSignal=SIGKILL --property TimeoutStopSec=infinity \
-    --property "ExecStopPost=$BASH $work/freeze.sh thaw $attempt" \
-    --setenv "PATH=$PATH" --setenv "DOCKER_HOST=$DOCKER_HOST" --setenv "LIMIT_S=$LIMIT_S" \
-    --setenv "STAGED_PREFIX=$STAGED_PREFIX" --setenv "STAGES_ALL=$STAGES_ALL" \
+    --property "RuntimeMaxSec=${STAGING_MS}ms" --property KillSignal=SIGKILL --property TimeoutStopSec=infinity \
+    --property "ExecStopPost=$BASH $work/freeze.sh end_freeze $attempt" "${UNIT_SETTINGS[@]}" \
     "$BASH" "$work/freeze.sh" stage "$attempt" "$@" 2>>unit.errors || code=$?
   if [[ -s running && -s frozen.ms && -s thawed.ms ]]; then frozen_ms=$(($(<thawed.ms) - $(<frozen.ms))); fi
   # systemd takes a death by SIGTERM for a success, so only the unit's last act is proof.
   [[ ! -e $attempt.staged ]] || return 0
   remove_staged --filter "label=$LABEL" # they may have filled the disk
-  ! grep -qsx timeout unit.result || finish failed "staging $* did not end within ${STAGING_S}s"
+  local seconds=$((STAGING_MS / 1000)).$((STAGING_MS % 1000 / 100))
+  ! has_timed_out || finish timed-out "staging $* did not end within ${seconds%.0}s"
   ((code != INTERRUPTED)) || finish disturbed "a writer was stopped or thawed during the freeze"
   finish disturbed "staging broke off$(tail -n 1 unit.errors | sed 's/^/: /')"
 }
@@ -231,6 +266,7 @@ freeze() {
   done
   writers_of "${staged[@]}" >writers.before
   awk '$2 == "running" { print $1 }' writers.before >running
+  checked_tasks <running >health.before
   run_unit "${staged[@]}"
 
   writers_of "${staged[@]}" >writers.after
@@ -289,6 +325,56 @@ thaw() {
   done
 }
 
+# Runs after `stage`, however that has ended.
+end_freeze() {
+  thaw
+  start_health_watches
+}
+
+# --- Health after a thaw
+#
+# Docker marks a frozen container as unhealthy, and sends no event for that. If its next checks fail, its state stays
+# the same, so Swarm never learns of them. Until a check passes, a unit therefore acts in Swarm's place.
+
+readonly DEFAULT_RETRIES=3
+
+# Reads IDs of containers, and prints the ID and health of each that is a Swarm's task with a health check.
+checked_tasks() {
+  local format='{{if and .State.Health (index .Config.Labels "com.docker.swarm.task.id")}}'
+  format+='{{.ID}} {{.State.Health.Status}}{{end}}'
+  xargs -r docker container inspect --format "$format" | sed '/^$/d'
+}
+
+# A container that is still watched keeps its unit. A unit gets this script as its input, because `clean` removes it.
+start_health_watches() {
+  local id health
+  while read -r id health; do
+    systemd-run --quiet --collect --unit "skep-thawed-${id:0:12}" --description "skep: health after a freeze" \
+      --property Type=exec --property PartOf=docker.service --property "StandardInput=file:$work/freeze.sh" \
+      --setenv "CONTAINER=$id" --setenv "HEALTH_BEFORE=$health" "${UNIT_SETTINGS[@]}" \
+      "$BASH" -s watch_health "$attempt" 2>/dev/null || true
+  done <health.before
+}
+
+# Stops the container once it has used up its check's retries. Ends when it is healthy or gone.
+watch_health() {
+  local found state health failures retries started period_ns excused=0
+  local format='{{with .State}}{{.Status}} {{.Health.Status}} {{.Health.FailingStreak}} {{.StartedAt}}{{end}}'
+  format+=' {{with .Config.Healthcheck}}{{.Retries}} {{json .StartPeriod}}{{end}}'
+  while sleep 3 && found=$(docker container inspect --format "$format" "${CONTAINER:?}"); do
+    read -r state health failures started retries period_ns <<<"$found"
+    [[ $state != paused ]] || continue
+    [[ $state == running && $health == unhealthy ]] || return 0
+    # After a freeze, Docker also counts the failures of a container that is still in its start period.
+    if [[ ${HEALTH_BEFORE:?} != healthy ]] && (($(date +%s%N) < $(date --date "$started" +%s%N) + period_ns)); then
+      excused=$failures
+    elif ((failures - excused >= (retries ? retries : DEFAULT_RETRIES))); then
+      echo "stopping container $CONTAINER, because $failures health checks in a row have failed"
+      docker stop "$CONTAINER" >/dev/null || true
+    fi
+  done
+}
+
 # --- compare and clean
 
 # Prints something for each linked file that was written after the freeze.
@@ -310,7 +396,9 @@ compare() {
   for volume in "${volumes[@]}"; do
     [[ -e volumes/$volume/cold ]] || continue
     written=$(written_links "volumes/$volume")
-    [[ -z $written ]] || finish disturbed "idle files of volume $volume were written while their copy was saved"
+    [[ $written ]] || continue
+    touch "spoiled.$volume"
+    finish disturbed "idle files of volume $volume were written while their copy was saved"
   done
   finish "done"
 }
@@ -329,7 +417,7 @@ take_turn() {
 }
 
 case $action in
-  stage | thaw) ;;
+  stage | end_freeze | watch_health) ;;
   *) take_turn ;;
 esac
 "$action"
