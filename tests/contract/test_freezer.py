@@ -10,7 +10,7 @@ from skep.model.freezes import FreezeAction, FreezeOrder, FreezeState, staged_na
 from skep.system.clock import SystemClock
 from skep.system.ssh.freezer import FREEZES, SshFreezer
 from tests.e2e.waiting import WITHIN_S, eventually
-from tests.engines.freezes import held_freezes, paused
+from tests.engines.freezes import held_freezes, noted_runs, paused
 from tests.engines.host_systems import WITH_SYSTEMD
 from tests.engines.ssh_hosts import ssh_hosts
 from tests.engines.sshd import closing_ssh
@@ -60,6 +60,9 @@ class FakeBed(Bed):
     def write(self, volume, row):
         self.restic.write(self.host, volume, row)
 
+    def write_busy_file(self, mib):
+        self.restic.write(self.host, "large", "app db", size_bytes=mib * 2**20)
+
     def write_idle_file(self):
         self.write(staged_name(self.owner, "large"), "late")
 
@@ -91,6 +94,9 @@ class RealBed(Bed):
 
     def write(self, volume, row):
         self.inside(volume, f"echo {row} >>rows")
+
+    def write_busy_file(self, mib):
+        self.inside("large", f"fallocate -l {mib}M 'app db'")
 
     def write_idle_file(self):
         self.inside("large", "echo late >>idle")
@@ -165,6 +171,20 @@ async def test_the_next_backup_removes_a_forgotten_copy(bed):
     await bed.do(WATCH)
     assert bed.volumes() == ["large", "small"]
     assert (await bed.do(FREEZE)).staged == ()
+
+
+@pytest.mark.parametrize(
+    ("mib", "is_frequent", "state"), [(200, True, FAILED), (200, False, DONE), (957, False, FAILED)]
+)
+async def test_a_long_freeze_is_estimated_against_its_own_limit(bed, mib, is_frequent, state):
+    await bed.do(WATCH, is_frequent=is_frequent)
+    bed.write_busy_file(mib)
+    report = await bed.run(FREEZE, is_frequent=is_frequent)
+    assert report.state is state, report
+    assert report.long_freeze.volume == "large"
+    assert report.long_freeze.file == "app db"
+    assert report.long_freeze.size_bytes // 2**20 == mib
+    assert report.long_freeze.seconds == pytest.approx(mib / 100, rel=0.05)
 
 
 # --- Only on the real host
@@ -251,9 +271,106 @@ async def test_the_host_ends_a_long_freeze_by_itself(real):
         real.host.drop_connections()
         eventually(lambda: paused(real.host), [])
     report = await real.run(FREEZE)
-    assert report.state is FAILED
+    assert report.state is FreezeState.TIMED_OUT
     assert "did not end within 9s" in report.why
     assert real.volumes() == ["large", "small"]
+
+
+@pytest.mark.docker
+async def test_the_host_ends_a_frequent_freeze_sooner(real):
+    await real.do(WATCH)
+    real.write("large", "new")
+    with (
+        held_freezes(real.host),
+        noted_runs(real.host, "docker", "systemctl show -P RuntimeMaxUSec skep-freeze") as runs,
+    ):
+        report = await real.run(FREEZE, is_frequent=True)
+    assert report.state is FreezeState.TIMED_OUT
+    assert runs["pause"] == "1.500000s"
+
+
+@pytest.mark.docker
+async def test_a_frequent_backup_has_a_low_priority_outside_its_freeze(real):
+    await real.do(WATCH, is_frequent=True)
+    real.write("large", "new")
+    with noted_runs(real.host, "docker", "nice") as runs:
+        await real.run(FREEZE, is_frequent=True)
+    assert int(runs["container"]) > int(runs["pause"])
+
+
+@pytest.mark.docker
+async def test_the_last_attempt_first_copies_the_volume_that_spoiled_one(real):
+    real.inside("small", "echo a >a; echo b >b; fallocate -l 600M table")
+    for attempt, file, state in ((2, "a", DISTURBED), (3, "b", DONE)):
+        await real.do(WATCH, attempt)
+        real.write("large", "new")
+        real.write("small", "new")
+        await real.do(FREEZE, attempt, is_last=attempt == 3)
+        real.inside("small", f"echo late >>{file}")
+        assert (await real.run(COMPARE, attempt)).state is state
+
+
+class CheckedService:
+    """A Swarm service that writes `small`, and is healthy unless its container has the file `sick`."""
+
+    def __init__(self, host, script=":"):
+        self.host = host
+        host.run(
+            "docker service create -d --name checked --no-resolve-image --network host --mount src=small,dst=/data "
+            "--health-cmd 'test ! -e /dev/shm/sick' --health-interval 1s --health-start-period 10m --restart-delay 1s "
+            f"--stop-signal KILL --entrypoint sh skep/web:1 -c '{script}; exec sleep 999'"
+        )
+        eventually(lambda: bool(self.running()), True)
+        self.first = self.running()
+
+    def running(self):
+        return self.host.docker("ps", "-qf", "name=checked")
+
+    def state(self, field):
+        return self.host.docker("inspect", "-f", f"{{{{.State.{field}}}}}", self.first)
+
+    @property
+    def sick_file(self):
+        return f"/proc/{self.state('Pid')}/root/dev/shm/sick"
+
+    def is_watched(self):
+        return bool(self.host.run("systemctl list-units --no-legend 'skep-thawed-*'"))
+
+
+@pytest.fixture
+def in_swarm(real):
+    real.host.docker("swarm", "init", "--advertise-addr", real.host.address)
+    yield real
+    real.host.docker("swarm", "leave", "--force")
+
+
+@pytest.mark.docker
+async def test_a_task_that_fails_its_checks_after_a_thaw_is_replaced(in_swarm):
+    host = in_swarm.host
+    service = CheckedService(host)
+    eventually(lambda: service.state("Health.Status"), "healthy")
+    await in_swarm.do(WATCH)
+    in_swarm.write("small", "new")
+    with noted_runs(host, "cp", f"touch {service.sick_file}"):
+        await in_swarm.do(FREEZE)
+    await in_swarm.do(CLEAN)
+    eventually(lambda: service.running() in ("", service.first), False)
+    eventually(service.is_watched, False)
+    events = ("events", "--since=1h", "--until=0s", f"--filter=container={service.first}")
+    assert "health_status: unhealthy" not in host.docker(*events)
+
+
+@pytest.mark.docker
+async def test_a_thawed_task_keeps_its_start_period(in_swarm):
+    service = CheckedService(in_swarm.host, ": >/dev/shm/sick")
+    await in_swarm.do(WATCH)
+    in_swarm.write("small", "new")
+    await in_swarm.do(FREEZE)
+    eventually(lambda: int(service.state("Health.FailingStreak")) >= 9, True)
+    assert service.is_watched()
+    in_swarm.host.run(f"rm {service.sick_file}")
+    eventually(service.is_watched, False)
+    assert service.running() == service.first
 
 
 @pytest.mark.docker

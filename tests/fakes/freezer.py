@@ -3,13 +3,22 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState, staged_name
+from skep.model.freezes import (
+    FreezeAction,
+    FreezeOrder,
+    FreezeReport,
+    FreezeState,
+    LongFreeze,
+    staged_name,
+    staging_max_s,
+)
 from tests.fakes.host import Host
 from tests.fakes.host_control import FakeLogins, System, boot_id
 from tests.fakes.restic import Content, FakeRestic, writers
 
 DONE = FreezeReport(FreezeState.DONE)
 FROZEN_S = 0.5
+COPIED_BYTES_PER_S = 100_000 * 1024
 
 
 @dataclass
@@ -17,6 +26,16 @@ class _Backup:
     boot_id: str = ""
     watched: dict[str, Content | None] = field(default_factory=dict)
     reports: dict[tuple[int, FreezeAction], FreezeReport] = field(default_factory=dict)
+
+
+def _long_freeze(watched: Mapping[str, Content | None], now: Mapping[str, Content | None]) -> LongFreeze | None:
+    """A volume's growth since the watch counts as one busy file, which is named after the first new row."""
+    for volume, content in now.items():
+        before = watched[volume] or Content()
+        size = (content or before).size_bytes - before.size_bytes
+        if (seconds := size / COPIED_BYTES_PER_S) > staging_max_s(is_frequent=True):
+            return LongFreeze(seconds, volume, str(content.rows[len(before.rows)]), size, len(content.rows), size)
+    return None
 
 
 class FakeFreezer(FakeLogins):
@@ -70,14 +89,17 @@ class FakeFreezer(FakeLogins):
         staged = tuple(volume for volume in now if order.stages_all or now[volume] != backup.watched[volume])
         if staged and system.freeze_faults:
             return system.freeze_faults.pop(0)
+        long_freeze = _long_freeze(backup.watched, now)
+        if long_freeze and long_freeze.seconds > staging_max_s(is_frequent=order.is_frequent):
+            return FreezeReport(FreezeState.FAILED, "staging would take too long", long_freeze=long_freeze)
         for volume in staged:
             copy = replace(now[volume], stamp=next(self._restic.numbers))
             self._restic.put(host, staged_name(order.owner, volume), copy)
             backup.watched[volume] = copy
         if not any(writers(host, volume) for volume in staged):
-            return replace(DONE, staged=staged)
+            return replace(DONE, staged=staged, long_freeze=long_freeze)
         self._note("freeze", host)
-        return replace(DONE, staged=staged, frozen_s=FROZEN_S)
+        return replace(DONE, staged=staged, frozen_s=FROZEN_S, long_freeze=long_freeze)
 
     def _compare(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
         for volume in backup.reports[order.attempt, FreezeAction.FREEZE].staged:
