@@ -32,10 +32,22 @@ def duration_text(seconds: float) -> str:
 
 def age_text(seconds: float) -> str:
     """Write an age roughly: `40 s`, `12 min`, `26 h`, `3 days`."""
+    unit, size_s = _age_unit(seconds)
+    return f"{max(0, int(seconds // size_s))} {unit}"
+
+
+def age_limit_text(seconds: float) -> str:
+    """Write an age like `age_text`, but rounded up, so that a backup never looks newer than it is."""
+    unit, size_s = _age_unit(seconds)
+    return f"{max(0, math.ceil(seconds / size_s))} {unit}"
+
+
+def _age_unit(seconds: float) -> tuple[str, int]:
+    """The unit in which to write an age, and its length."""
     for unit, size_s, least in (("days", 86_400, 2), ("h", 3600, 2), ("min", 60, 1)):
         if seconds >= least * size_s:
-            return f"{int(seconds // size_s)} {unit}"
-    return f"{max(0, int(seconds))} s"
+            return unit, size_s
+    return "s", 1
 
 
 def time_text(wall_s: float) -> str:

@@ -8,7 +8,8 @@ import pytest
 from skep.model.backup_policy import BackupPolicy
 from skep.model.overview import Attention, ProblemView
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
-from skep.planner.backups.problems import restore_commands, volume_problems, with_backups
+from skep.planner.backups.lost_nodes import restore_commands, with_backups
+from skep.planner.backups.problems import volume_problems
 from skep.planner.volumes.pins import waiting
 
 HOUR_S, DAY_S = 3600, 86_400
@@ -21,7 +22,16 @@ GOOD, FAILED, RUNNING = TransferState.SUCCEEDED, TransferState.FAILED, TransferS
 def at(day: float, state: TransferState = GOOD, kind: TransferKind = BACKUP) -> Transfer:
     time_s = MONDAY_S + day * DAY_S
     return Transfer(
-        f"t{day}", kind, "data", "prod", "offsite", state, created_s=time_s, ended_s=time_s + 60, error="no"
+        f"t{day}",
+        kind,
+        "data",
+        "prod",
+        "offsite",
+        state,
+        created_s=time_s,
+        ended_s=time_s + 60,
+        error="no",
+        snapshot="5e7a0000ff",
     )
 
 
@@ -94,13 +104,15 @@ def test_a_half_restored_volume_is_one_lasting_problem() -> None:
 def test_one_command_restores_the_volumes_of_a_waiting_service(stack: str, command: str) -> None:
     trouble = replace(waiting("", ""), stranded=("a", "b"), stack="store", spare_node="w2")
     good = dict.fromkeys("ab", replace(at(0), stack=stack))
-    assert restore_commands("ab", good, [trouble]) == [f"skep {command} --from offsite --node w2 --wait"]
+    assert restore_commands("ab", good, [trouble]) == [f"skep {command} --from offsite --node w2 --at 5e7a0000 --wait"]
 
 
 def test_a_shared_volume_is_restored_with_the_stack_that_backs_it_up() -> None:
     troubles = [replace(waiting("", ""), stranded=("a",), stack=stack, spare_node="w2") for stack in ("files", "shop")]
     good = {"a": replace(at(0), stack="shop")}
-    assert restore_commands("a", good, troubles) == ["skep stack restore shop --from offsite --node w2 --wait"]
+    assert restore_commands("a", good, troubles) == [
+        "skep stack restore shop --from offsite --node w2 --at 5e7a0000 --wait"
+    ]
 
 
 TO_RESTORE = "To restore it on another node, and lose what was written since:"
@@ -111,14 +123,15 @@ TO_RESTORE = "To restore it on another node, and lose what was written since:"
     [
         (
             "a",
-            f"The last backup of a is 5 h old. {TO_RESTORE} `skep volume restore a --from offsite --node NODE --wait`.",
+            f"The last backup of a is 5 h old. {TO_RESTORE} "
+            "`skep volume restore a --from offsite --node NODE --at 5e7a0000 --wait`.",
         ),
         ("x", "skep knows of no backup of x."),
         (
             "abx",
-            f"The last backup of a is 5 h old, of b is 3 days old. {TO_RESTORE} "
-            "`skep volume restore a --from offsite --node NODE --wait` and "
-            "`skep volume restore b --from offsite --node NODE --wait`. skep knows of no backup of x.",
+            f"The last backup of a is 5 h old, of b is 4 days old. {TO_RESTORE} "
+            "`skep volume restore a --from offsite --node NODE --at 5e7a0000 --wait` and "
+            "`skep volume restore b --from offsite --node NODE --at 5e7a0000 --wait`. skep knows of no backup of x.",
         ),
     ],
 )

@@ -28,6 +28,7 @@ class Application(Database):
     """Tests edit `db`, `web` and `policy`, and then call `open`.
 
     rows: the acknowledged ones. Each has an upload with its number.
+    written_s: the wall time of each row.
     late_row: one that no set has. Data is mixed if only one of the volumes has it.
     """
 
@@ -37,6 +38,8 @@ class Application(Database):
         self.restic, self.databases = self.sim.world.restic, self.sim.world.databases
         self.restic.pass_s, self.restic.last_pass_s = 2.0, 2.0
         self.rows, self.late_row = list[int](), 0
+        self.written_s: dict[int, float] = {}
+        self._expects_losses = False
         self.policy: dict[str, Any] = {"to": REPOSITORY.name}
         self.web = {"image": "web:1", "volumes": ["uploads:/up"], "depends_on": ["db"], "deploy": {**self.db["deploy"]}}
         self.db |= {"healthcheck": {"test": "true", "interval": "1s"}, "x-skep": dict(COMMANDS)}
@@ -150,13 +153,19 @@ class Application(Database):
             lost |= set(self.rows).difference(*(copy.rows for copy in copies if copy and not copy.torn))
         return lost
 
+    def expect_losses(self) -> None:
+        """End the client, and let the volumes go back to different times, as with a dump that is newer than its set."""
+        self._expects_losses = True
+        self.rows.clear()
+
     async def commit(self) -> None:
         while True:
-            if (web := self.serving(UPLOADS)) and (db := self.serving(DATA)):
+            if not self._expects_losses and (web := self.serving(UPLOADS)) and (db := self.serving(DATA)):
                 row = len(self.rows) + 1
                 self.restic.write(web[0].host, UPLOADS, row)
                 self.restic.write(db[0].host, DATA, row)
                 self.rows.append(row)
+                self.written_s[row] = self.sim.clock.wall_s()
             await self.sim.clock.sleep(0.5)
 
     def _breach(self) -> str | None:
@@ -164,6 +173,8 @@ class Application(Database):
         for volume, content in used.items():
             if content.torn or (self.rows and not content.rows):
                 return f"a service runs on a torn or empty volume {volume}"
+        if self._expects_losses:
+            return None
         if len(used) == 2 and not set(used[DATA].rows) <= set(used[UPLOADS].rows):
             return "rows lack their uploads"
         return "the services run on mixed data" if len({self.late_row in c.rows for c in used.values()}) > 1 else None

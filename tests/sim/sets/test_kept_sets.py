@@ -228,11 +228,13 @@ async def test_the_advice_brings_back_a_dump_and_a_volume_with_its_own_policy(ap
     app.file["volumes"]["log"] = {"x-skep": {"backup": {"to": "offsite"}}}
     await app.open()
     await alone(app, TransferKind.BACKUP, "shop_log")
-    await app.do(BACKUP)
+    set_id = (await app.do(BACKUP)).set_id[:8]
     node = app.home(UPLOADS).host.name
     app.rows.clear()  # the newest are lost with the node
     app.sim.world.vanish(app.home(DATA))
-    advice = f"`skep stack restore shop --from offsite --node {node} --wait` and `skep volume restore shop_log"
+    advice = (
+        f"`skep stack restore shop --from offsite --node {node} --at {set_id} --wait` and `skep volume restore shop_log"
+    )
     assert advice in str(await app.problems(90))
     with pytest.raises(RefusedError, match="is a dump"):
         await alone(app, TransferKind.RESTORE, "shop_log", node)

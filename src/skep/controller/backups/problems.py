@@ -18,12 +18,12 @@ from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups.kills import kill_problems
+from skep.planner.backups.lost_nodes import part_backups
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import (
     hold_problems,
     lock_problems,
     loss_problems,
-    part_backups,
     repository_problems,
     taken_s,
     volume_problems,

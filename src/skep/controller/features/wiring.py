@@ -177,6 +177,7 @@ def _connect_status(features: Features) -> None:
     status.cache.on_change = features.urls.urls.follow_replicas
     status.monitor.on_node_down = features.urls.urls.probe_soon
     status.monitor.last_backups = features.backups.last_good
+    status.monitor.newer_dumps = features.core.stack_records.newer_dumps
     # An application that crashes while a round has stopped its database needs nobody.
     status.monitor.excuse = features.maintenance.problems.excuse
     core.observations.expects_crashes = core.maintenance_holds.expects_crashes

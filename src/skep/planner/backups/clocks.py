@@ -21,6 +21,11 @@ def is_future(time_s: float, now_s: float) -> bool:
     return time_s > now_s + SKEW_S
 
 
+def age_s(time_s: float, now_s: float) -> float | None:
+    """The age of a backup that a server has dated. None if that date has not come, since any age may then be true."""
+    return now_s - time_s if time_s <= now_s else None
+
+
 def last_past_s(times_s: Iterable[float], now_s: float) -> float:
     """The latest of these wall times that is not in the future, or 0."""
     return max((time_s for time_s in times_s if not is_future(time_s, now_s)), default=0.0)

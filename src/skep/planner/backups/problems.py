@@ -1,26 +1,24 @@
-"""Derives the problems of backups and repositories, and the advice for volumes whose node is gone.
+"""Derives the problems of backups and repositories.
 
 A *problem* is a fault that skep shows to users, with its cause and advice. A *setback* is the record of a chore's
 failures in a row. `upkeep.py` explains the chores.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
 
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
-from skep.model.backup_sets import restore_command
-from skep.model.durations import age_text, time_text
+from skep.model.durations import time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, JobFailure, Outcome, Pruned
 from skep.model.sets import StackTransfer
-from skep.model.state import VolumeTrouble
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.clocks import is_future, last_past_s
 from skep.planner.backups.reports import noun_and_name, subject_of
 from skep.planner.backups.upkeep import DAY_S, Covered, UpkeepTask, declared_by, is_held, retry_s, title_of
-from skep.planner.explain.object_problems import NAMES_SHOWN, listing
+from skep.planner.explain.object_problems import listing
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 
@@ -137,67 +135,6 @@ def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float, no
 def taken_s(backup: Transfer) -> float:
     """The wall time of a backup's data. Its node's clock may be wrong, so it is kept within the backup's times."""
     return min(backup.ended_s, max(backup.created_s, backup.snapshot_s))
-
-
-# --- Nodes that are gone
-
-
-def part_backups(backup: StackTransfer) -> list[Transfer]:
-    """Present a stack's last good backup as a backup of each of its volumes."""
-    bare = Transfer(backup.id, TransferKind.BACKUP, "", backup.cluster, backup.repository, TransferState.SUCCEEDED)
-    timed = replace(bare, stack=backup.stack, snapshot_s=backup.set_s, ended_s=backup.ended_s)
-    return [replace(timed, volume=part.volume, source_id=part.node_id) for part in backup.parts]
-
-
-def with_backups(
-    problem: ProblemView,
-    volumes: Sequence[str],
-    good: Mapping[str, Transfer],
-    now_s: float,
-    waiting: Sequence[VolumeTrouble] = (),
-) -> ProblemView:
-    """Add to the advice how old the last backups of these volumes are, and how to restore them.
-
-    `waiting` are the troubles of the services that wait for such volumes, and know a node for them.
-    """
-    saved = [volume for volume in volumes if volume in good]
-    unsaved = [volume for volume in volumes if volume not in good]
-    sentences = [problem.advice] if problem.advice else []
-    if saved:
-        ages = [f"{volume} is {age_text(now_s - taken_s(good[volume]))} old" for volume in saved[:NAMES_SHOWN]]
-        more = "; see `skep volume ls` for the others" if len(saved) > NAMES_SHOWN else ""
-        commands = " and ".join(f"`{command}`" for command in restore_commands(saved, good, waiting))
-        sentences.append(f"The last backup of {', of '.join(ages)}{more}.")
-        sentences.append(f"To restore it on another node, and lose what was written since: {commands}.")
-        if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(saved)):
-            sentences.append("No other node fits its services yet: add one, or change their constraints.")
-    if unsaved:
-        sentences.append(f"skep knows of no backup of {listing(unsaved)}.")
-    return replace(problem, advice=" ".join(sentences))
-
-
-def restore_commands(
-    volumes: Sequence[str], good: Mapping[str, Transfer], waiting: Sequence[VolumeTrouble]
-) -> list[str]:
-    """The commands that restore the last good backups of these volumes elsewhere.
-
-    A set's volumes get one command for their stack, which comes first and alone can load a dump. The other volumes
-    of a service follow its first.
-    """
-    commands: dict[str | tuple[str, ...], str] = {}
-    for volume in sorted(volumes, key=lambda volume: not good[volume].stack):
-        backup = good[volume]
-        users = [trouble for trouble in waiting if volume in trouble.stranded]
-        owners = [user for user in users if user.stack == backup.stack]  # another stack may only share the volume
-        trouble = next(iter(owners or users), None)
-        options = f"--from {backup.repository} --node {(trouble and trouble.spare_node) or 'NODE'} --wait"
-        if backup.stack:
-            stack = (trouble and trouble.stack) or backup.stack  # they differ after a rename
-            restore = restore_command(stack, "" if stack == backup.stack else backup.stack)
-            commands.setdefault(stack, f"{restore} {options}")
-        else:
-            commands.setdefault(trouble.stranded if trouble else (volume,), f"skep volume restore {volume} {options}")
-    return [*commands.values()]
 
 
 # --- Repositories

@@ -26,11 +26,12 @@ from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, DiskSummary, NodeSummary, Overview, ProblemView, ServiceUse
+from skep.model.sets import SavedDump
 from skep.model.spec import Key, Kind
 from skep.model.state import Role, VolumeTrouble
 from skep.model.transfers import Transfer
 from skep.model.views import UnmanagedStackView
-from skep.planner.backups.problems import with_backups
+from skep.planner.backups.lost_nodes import with_backups
 from skep.planner.explain.problems import (
     Causes,
     Incident,
@@ -127,6 +128,8 @@ class Monitor:
         """The pinned volumes of each node that is down, by the ID of its problem."""
         self.last_backups: Callable[[str], Mapping[str, Transfer]] = lambda cluster: {}
         """Returns the last good backup of each volume of a cluster."""
+        self.newer_dumps: Callable[[str], Sequence[SavedDump]] = lambda cluster: ()
+        """Returns the dumps of a cluster that are newer than the last complete backups of their stacks."""
         self.advise: Callable[[ProblemView], ProblemView] = lambda problem: problem
         """Adapts a problem's advice to the way in which this server was set up."""
         self.on_node_down: Callable[[str], None] = lambda cluster: None
@@ -493,10 +496,13 @@ class Monitor:
             )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
             volumes = tuple(saved) if is_engine else self._down[problem.id]
-            return with_backups(problem, volumes, good, wall_s, self._waiting(problem.cluster)) if volumes else problem
+            dumps = self.newer_dumps(problem.cluster)
+            waiting = self._waiting(problem.cluster)
+            return with_backups(problem, volumes, good, wall_s, waiting, dumps) if volumes else problem
         if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
             waiting = [trouble, *self._waiting(problem.cluster)]
-            problem = with_backups(problem, trouble.stranded, self.last_backups(problem.cluster), wall_s, waiting)
+            good = self.last_backups(problem.cluster)
+            problem = with_backups(problem, trouble.stranded, good, wall_s, waiting, self.newer_dumps(problem.cluster))
             return replace(problem, advice=f"{problem.advice} {trouble.last_resort}".strip())
         return problem
 

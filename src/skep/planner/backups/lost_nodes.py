@@ -1,0 +1,149 @@
+"""The advice for volumes whose node is gone: the ages of their backups, and the commands that restore them.
+
+A *set* is a complete backup of a stack. Later backups may have saved only its dumps, so these are loaded after it.
+Each command names its backup: once the stack runs again, the newest one is a copy of the restored data.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from skep.model.backup_sets import restore_command
+from skep.model.durations import age_limit_text
+from skep.model.overview import ProblemView
+from skep.model.sets import SavedDump, StackTransfer
+from skep.model.state import VolumeTrouble
+from skep.model.transfers import Transfer, TransferKind, TransferState
+from skep.planner.backups.clocks import age_s
+from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.explain.object_problems import NAMES_SHOWN, listing
+
+
+def part_backups(backup: StackTransfer) -> list[Transfer]:
+    """Present a stack's last good backup as a backup of each of its volumes. Their `snapshot` is the ID of its set."""
+    bare = Transfer(backup.id, TransferKind.BACKUP, "", backup.cluster, backup.repository, TransferState.SUCCEEDED)
+    timed = replace(bare, stack=backup.stack, snapshot=backup.set_id, created_s=backup.set_s, ended_s=backup.ended_s)
+    return [replace(timed, volume=part.volume, source_id=part.node_id) for part in backup.parts]
+
+
+def with_backups(
+    problem: ProblemView,
+    volumes: Sequence[str],
+    good: Mapping[str, Transfer],
+    now_s: float,
+    waiting: Sequence[VolumeTrouble] = (),
+    newer_dumps: Sequence[SavedDump] = (),
+) -> ProblemView:
+    """Add to the advice how old the last backups of these volumes are, and how to restore them.
+
+    `waiting` are the troubles of the services that wait for such volumes, and know a node for them.
+    """
+    complete = [volume for volume in volumes if volume in good]
+    dumps = [dump for dump in newer_dumps if _is_needed(dump, volumes, good)]
+    times_s = {volume: good[volume].created_s for volume in complete}
+    times_s |= {dump.volume: dump.set_s for dump in dumps if dump.volume in volumes}
+    sentences = [problem.advice] if problem.advice else []
+    if times_s:
+        first = restore_commands(complete, good, waiting)
+        first += _load_commands([dump for dump in dumps if dump.volume not in good], waiting, needs_node=True)
+        sentences.append(_ages_sentence(times_s, now_s))
+        sentences.append(f"To restore it on another node, and lose what was written since: {_quoted(first)}.")
+        if later := _load_commands([dump for dump in dumps if dump.volume in good], waiting, needs_node=False):
+            sentences.append(f"Then load the newer dump at once: {_quoted(later)}.")
+        sentences += _other_volumes_sentences(complete, good, dumps, now_s)
+        if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(times_s)):
+            sentences.append("No other node fits its services yet: add one, or change their constraints.")
+    if unsaved := [volume for volume in volumes if volume not in times_s]:
+        sentences.append(f"skep knows of no backup of {listing(unsaved)}.")
+    return replace(problem, advice=" ".join(sentences))
+
+
+def _is_needed(dump: SavedDump, lost: Sequence[str], good: Mapping[str, Transfer]) -> bool:
+    """Whether the restore of the `lost` volumes would leave a database with older data than its dump has.
+
+    That includes a database whose node works, since a set takes all its volumes back.
+    """
+    backup = good.get(dump.volume)
+    if dump.volume in lost:
+        return backup is None or backup.stack == dump.stack or backup.created_s < dump.set_s
+    return backup is not None and any(good[volume].stack == dump.stack for volume in lost if volume in good)
+
+
+def _age_words(time_s: float, now_s: float) -> str:
+    seconds = age_s(time_s, now_s)
+    return "dated in the future" if seconds is None else f"{age_limit_text(seconds)} old"
+
+
+def _ages_sentence(times_s: Mapping[str, float], now_s: float) -> str:
+    ages = [f"{volume} is {_age_words(time_s, now_s)}" for volume, time_s in times_s.items()]
+    more = "; see `skep volume ls` for the others" if len(ages) > NAMES_SHOWN else ""
+    return f"The last backup of {', of '.join(ages[:NAMES_SHOWN])}{more}."
+
+
+def _other_volumes_sentences(
+    restored: Sequence[str], good: Mapping[str, Transfer], dumps: Sequence[SavedDump], now_s: float
+) -> Iterator[str]:
+    """Name the further volumes that go back with a set. That may be much older than the dumps."""
+    sets = {good[volume].stack: good[volume] for volume in restored if good[volume].stack}
+    mentioned = {*restored, *(dump.volume for dump in dumps)}
+    for stack, backup in sets.items():
+        if others := [volume for volume, other in good.items() if other.stack == stack and volume not in mentioned]:
+            yield f"This also returns {listing(others)} to a backup that is {_age_words(backup.created_s, now_s)}."
+
+
+# --- Commands
+
+
+def restore_commands(
+    volumes: Sequence[str], good: Mapping[str, Transfer], waiting: Sequence[VolumeTrouble]
+) -> list[str]:
+    """The commands that restore the last good backups of these volumes elsewhere.
+
+    A set's volumes get one command for their stack, which comes first and alone can load a dump. The other volumes
+    of a service follow its first.
+    """
+    commands: dict[str | tuple[str, ...], str] = {}
+    for volume in sorted(volumes, key=lambda volume: not good[volume].stack):
+        backup = good[volume]
+        trouble = _trouble_of(volume, backup.stack, waiting)
+        options = _options(backup.repository, backup.snapshot, _spare_node(trouble))
+        if backup.stack:
+            restore = _stack_command(backup.stack, trouble)
+            commands.setdefault(restore, f"{restore} {options}")
+        else:
+            commands.setdefault(trouble.stranded if trouble else (volume,), f"skep volume restore {volume} {options}")
+    return [*commands.values()]
+
+
+def _load_commands(dumps: Sequence[SavedDump], waiting: Sequence[VolumeTrouble], *, needs_node: bool) -> list[str]:
+    """A command for each backup among these dumps. It `needs_node` unless an earlier one has placed its volumes."""
+    commands = []
+    for set_id, dump in {dump.set_id: dump for dump in dumps}.items():
+        services = [other.service for other in dumps if other.set_id == set_id]
+        trouble = _trouble_of(dump.volume, dump.stack, waiting)
+        options = _options(dump.repository, set_id, _spare_node(trouble) if needs_node else "")
+        commands.append(f"{_stack_command(dump.stack, trouble, services)} {options}")
+    return commands
+
+
+def _trouble_of(volume: str, stack: str, waiting: Sequence[VolumeTrouble]) -> VolumeTrouble | None:
+    users = [trouble for trouble in waiting if volume in trouble.stranded]
+    owners = [user for user in users if user.stack == stack]  # another stack may only share the volume
+    return next(iter(owners or users), None)
+
+
+def _spare_node(trouble: VolumeTrouble | None) -> str:
+    return (trouble and trouble.spare_node) or "NODE"
+
+
+def _stack_command(source: str, trouble: VolumeTrouble | None, services: Sequence[str] = ()) -> str:
+    stack = (trouble and trouble.stack) or source  # they differ after a rename
+    return restore_command(stack, "" if stack == source else source, services)
+
+
+def _options(repository: str, backup_id: str, node: str) -> str:
+    node_option = f" --node {node}" if node else ""
+    return f"--from {repository}{node_option} --at {backup_id[:ID_SHOWN]} --wait"
+
+
+def _quoted(commands: Sequence[str]) -> str:
+    return " and ".join(f"`{command}`" for command in commands)
