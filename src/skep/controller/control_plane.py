@@ -13,6 +13,7 @@ from skep.controller.features.wiring import build_features
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.sets.ages import BackupAgeReader
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of
@@ -79,6 +80,10 @@ class ControlPlane:
     @property
     def room(self) -> BuildRoom:
         return self._features.doctor.room
+
+    @property
+    def backup_ages(self) -> BackupAgeReader:
+        return self._features.sets.ages
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""

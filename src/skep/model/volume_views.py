@@ -10,6 +10,30 @@ from skep.model.volumes import VolumeSite, VolumeState
 
 
 @dataclass(frozen=True, slots=True)
+class BackupAge:
+    """The oldest of the last backups of some volumes. It has all that was written before the wall time `timeSeconds`.
+
+    `ageSeconds` goes by the server's clock, and is null if that time lies in the future.
+    """
+
+    time_s: float
+    age_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class StackBackupAges:
+    """The data that a stack would lose with its hosts: the writes since its `dump` and `files` were saved.
+
+    Each is null if no such volume has a backup. The `unsaved` volumes have none, and would be lost entirely.
+    """
+
+    stack: str
+    dump: BackupAge | None = None
+    files: BackupAge | None = None
+    unsaved: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class StackBackupSummary:
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
 

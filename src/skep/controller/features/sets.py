@@ -6,6 +6,7 @@ from skep.controller.features.backups import BackupFeature
 from skep.controller.features.builds import BuildFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.sets.ages import BackupAgeReader
 from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.dump_spaces import DumpSpaces
@@ -42,6 +43,7 @@ class SetFeature(Feature):
         )
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
+        self.ages = BackupAgeReader(core.catalog, core.topology, core.pins, records, core.observations, clock)
         self._first_drills = FirstDrills(plans, self.transfers, core.maintenance_holds, supervisor)
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 

@@ -1,0 +1,50 @@
+"""Works out what a stack would lose with its hosts, from the ages of its last backups.
+
+An age never flatters. It counts from the start of a backup, and the oldest of several volumes decides.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from skep.model.sets import StackTransferRecord
+from skep.model.volume_views import BackupAge, StackBackupAges
+from skep.planner.backups.clocks import age_s
+from skep.planner.backups.members import Exclusion, Membership
+
+_ONE_COPY_FOR_EACH_REPLICA = (Exclusion.SCATTERED, Exclusion.TEMPLATE)
+
+
+def saved_times_s(record: StackTransferRecord, cluster: str) -> dict[str, float]:
+    """By volume, the start of the stack's last backup that has its files or its dump."""
+    good = record.last_good
+    of_set = {part.volume: good.set_s for part in good.parts} if good and good.cluster == cluster else {}
+    return of_set | {dump.volume: dump.set_s for dump in record.newer_dumps if dump.cluster == cluster}
+
+
+def backup_ages(
+    stack: str, data: Membership, of_stack: Mapping[str, float], of_volumes: Mapping[str, float], now_s: float
+) -> StackBackupAges | None:
+    """The ages of a stack's backups, or None if it keeps no volume on its hosts.
+
+    `of_stack` has its `saved_times_s`, and `of_volumes` the same for the backups of single volumes. A member goes by
+    the former, since the restore of its stack takes it back that far.
+    """
+    members = [member.volume for member in data.members]
+    singles = [mount.source for mount in data.outside if mount.reason is Exclusion.OWN_POLICY]
+    scattered = [mount.source for mount in data.outside if mount.reason in _ONE_COPY_FOR_EACH_REPLICA]
+    if not (members or singles or scattered):
+        return None
+    times_s = {volume: of_volumes[volume] for volume in (*members, *singles) if volume in of_volumes}
+    times_s |= {volume: of_stack[volume] for volume in members if volume in of_stack}
+    dumped = {member.volume for member in data.members if member.dumped_by}
+    return StackBackupAges(
+        stack,
+        dump=_oldest([time_s for volume, time_s in times_s.items() if volume in dumped], now_s),
+        files=_oldest([time_s for volume, time_s in times_s.items() if volume not in dumped], now_s),
+        unsaved=tuple(sorted({*members, *singles, *scattered}.difference(times_s))),
+    )
+
+
+def _oldest(times_s: Sequence[float], now_s: float) -> BackupAge | None:
+    """The age of the oldest backup. One from the future may be the oldest, so it comes first."""
+    ages = (BackupAge(time_s, age_s(time_s, now_s)) for time_s in times_s)
+    return min(ages, key=lambda age: (age.age_s is not None, age.time_s), default=None)

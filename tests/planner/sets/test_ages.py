@@ -1,0 +1,73 @@
+"""The ages of a stack's backups, and the dumps that the advice for a lost node adds to its last set."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from skep.model.durations import age_limit_text
+from skep.model.overview import Attention, ProblemView
+from skep.model.sets import SavedDump, StackPartView, StackTransfer, StackTransferKind
+from skep.planner.backups.lost_nodes import part_backups, with_backups
+from skep.planner.backups.members import ExcludedMount, Exclusion, Member, Membership
+from skep.planner.sets.ages import backup_ages
+
+NOW_S = 1000
+DATA = Membership(
+    (Member("data", dumped_by="db"), Member("uploads")),
+    (ExcludedMount("log", Exclusion.OWN_POLICY, "db"), ExcludedMount("cache", Exclusion.DISPOSABLE, "db")),
+)
+PARTS = (StackPartView("data", "n", "db"), StackPartView("uploads", "n"))
+SET = StackTransfer("t", StackTransferKind.BACKUP, "shop", "prod", "offsite", set_id="5e7", set_s=100, parts=PARTS)
+GOOD = {backup.volume: backup for backup in part_backups(SET)}
+DUMP = SavedDump("shop", "db", "data", "prod", "n", "offsite", "d0", 900)
+DOWN = ProblemView("node/n", Attention.NEEDS_YOU, "node", "n", "n", "NodeDown", "down")
+
+
+@pytest.mark.parametrize(
+    ("age_s", "text"), [(0.1, "1 s"), (60, "1 min"), (61, "2 min"), (7201, "3 h"), (172_801, "3 days")]
+)
+def test_an_age_is_rounded_up(age_s, text) -> None:
+    assert age_limit_text(age_s) == text
+
+
+@pytest.mark.parametrize(
+    ("of_stack", "of_volumes", "files_age_s", "unsaved"),
+    [
+        ({"uploads": 800}, {"log": 700}, 300, ()),
+        ({"uploads": 800}, {"log": 950, "uploads": 990}, 200, ()),
+        ({"uploads": 800}, {}, 200, ("log",)),
+        ({}, {"log": 700}, 300, ("uploads",)),
+        ({"uploads": 2000}, {"log": 700}, None, ()),
+    ],
+)
+def test_the_worst_volume_decides_the_age(of_stack, of_volumes, files_age_s, unsaved) -> None:
+    ages = backup_ages("shop", DATA, of_stack | {"data": 900}, of_volumes, NOW_S)
+    assert (ages.dump.age_s, ages.files.age_s, ages.unsaved) == (100, files_age_s, unsaved)
+
+
+OF_SET = "stack restore shop --from offsite --node NODE --at 5e7"
+OF_DUMP = "stack restore shop db --from offsite --at d0"
+ALONE = replace(GOOD["data"], stack="", snapshot="a1", created_s=950)
+
+
+@pytest.mark.parametrize(
+    ("lost", "good", "commands"),
+    [
+        ("data", GOOD, [OF_SET, OF_DUMP]),
+        ("uploads", GOOD, [OF_SET, OF_DUMP]),
+        ("data", {}, ["stack restore shop db --from offsite --node NODE --at d0"]),
+        ("uploads", {}, []),
+        ("data", GOOD | {"data": ALONE}, ["volume restore data --from offsite --node NODE --at a1"]),
+        ("other", GOOD | {"other": ALONE}, ["volume restore other --from offsite --node NODE --at a1"]),
+    ],
+)
+def test_a_newer_dump_follows_its_set(lost, good, commands) -> None:
+    advice = with_backups(DOWN, [lost], good, NOW_S, newer_dumps=[DUMP]).advice
+    assert re.findall("`skep (.*?) --wait`", advice) == commands
+
+
+def test_the_advice_names_the_older_files_that_go_back_too() -> None:
+    advice = with_backups(DOWN, ["data"], GOOD, NOW_S, newer_dumps=[DUMP]).advice
+    assert advice.startswith("The last backup of data is 2 min old.")
+    assert advice.endswith("This also returns uploads to a backup that is 15 min old.")
