@@ -25,7 +25,7 @@ from tests.api.whole import LateFront, WholeFront
 schema = schemathesis.openapi.from_dict(create_api(FrontDouble()).openapi())
 # Streams never end, and have tests of their own.
 finite = schema.exclude(operation_id_regex="^stream_")
-finite = finite.exclude(operation_id=["exec", "forward"])  # WebSockets, which have their own tests
+finite = finite.exclude(operation_id=["exec", "forward", "download"])  # WebSockets, which have their own tests
 
 
 # Whether a text is a spec can't be told by a schema.

@@ -34,6 +34,8 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
         "WEBSOCKET /v1/workloads/{name}/exec",
         "GET /v1/workloads/{name}/forward",
         "WEBSOCKET /v1/workloads/{name}/forward",
+        "GET /v1/stacks/{name}/download",
+        "WEBSOCKET /v1/stacks/{name}/download",
         "GET /v1/deliveries",
         "GET /v1/installation/pause",
         "GET /v1/installation/servers",

@@ -24,6 +24,7 @@ from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
 from skep.api.routes.domains import domains_router
+from skep.api.routes.downloads import downloads_router
 from skep.api.routes.dry_runs import dry_run_router
 from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
@@ -119,6 +120,7 @@ def _routers(
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/stacks", sets_router(plane.sets)
+    yield "/v1/stacks", downloads_router(plane.downloads)
     yield "/v1/deliveries", deliveries_router(plane.deliveries)
     yield "/v1/source", source_router(plane.source)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)

@@ -1,4 +1,4 @@
-"""The parts that the WebSockets of `exec` and `forward` share: the routes, first and last messages, and disconnects."""
+"""The parts that all WebSockets share: the routes, first and last messages, and disconnects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,15 +23,20 @@ Start = TypeVar("Start")
 
 
 def session_router(
-    command: str, run: Callable[[WebSocket], Awaitable[JsonObject]], summary: str, description: str
+    command: str,
+    run: Callable[[WebSocket], Awaitable[JsonObject]],
+    summary: str,
+    description: str,
+    tag: str = "workloads",
 ) -> APIRouter:
     """A command's WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
-    path = f"/{{name}}/{command}"
-    router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
+    verb = command.rpartition(" ")[2]
+    path = f"/{{name}}/{verb}"
+    router = APIRouter(tags=[tag], responses=COMMON_ERRORS | problems(404, 426))
 
     @router.get(
         path,
-        operation_id=command,
+        operation_id=verb,
         summary=summary,
         description=f"{description} docs/internals/api.md has the messages.",
         status_code=101,

@@ -453,7 +453,9 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
-    return tuple(Command(f"stack {verb}", f"sets:{verb}", [STACK, *parameters]) for verb, parameters in rows.items())
+    transfers = (Command(f"stack {verb}", f"sets:{verb}", [STACK, *parameters]) for verb, parameters in rows.items())
+    places = (argument("source", metavar="SERVICE[:PATH]"), argument("target", metavar="TARGET"))
+    return (*transfers, Command("stack download", "download:download", [STACK, *places, at, source]))
 
 
 def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
@@ -878,7 +880,7 @@ STARTS_A_SERVER = ("serve", "systemd-unit")
 STACK_TASKS = {
     "Deploy": ("deploy", "render", "history", "rollback", "retry", "pause", "resume"),
     "Inspect": ("ls", "services", "ps", "describe", "logs", "inspect"),
-    "Back up and restore": ("backup", "backups", "restore", "drill", "wait", "cancel"),
+    "Back up and restore": ("backup", "backups", "restore", "download", "drill", "wait", "cancel"),
     "Stop and remove": ("restart", "stop", "start", "free", "rm"),
 }
 """The headings of `skep stack --help`."""

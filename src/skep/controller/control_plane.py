@@ -63,6 +63,7 @@ class ControlPlane:
         self.transfers = features.backups.transfers
         self.restic_jobs = features.backups.jobs
         self.sets = features.sets.transfers
+        self.downloads = features.sets.downloads
         self.nodes = features.drains.nodes
         self.volumes = features.drains.volumes
         self.doctor = features.doctor.doctor

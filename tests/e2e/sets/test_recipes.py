@@ -1,5 +1,6 @@
 """The scripts of `x-skep.database` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
 
+import os
 import re
 import subprocess
 from collections.abc import Callable, Iterator
@@ -12,11 +13,13 @@ import yaml
 
 from skep.model.app_jobs import AppRole
 from skep.model.databases import RECIPES, Contents, Database
+from skep.model.downloads import Download
 from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
 from skep.planner.sets.app_requests import COMMAND_SCRIPT, FOLDER
+from skep.planner.sets.downloads import with_load
 from tests.e2e.sets.conftest import RECIPES as OLD_RECIPES
 from tests.e2e.waiting import eventually
 from tests.engines import mariadb, postgres
@@ -499,3 +502,15 @@ def test_mariadb_loads_by_hand_past_a_missing_plugin(lab: Lab) -> None:
     server = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="secret")
     load_by_hand(server)
     assert server.sh("mariadb -u reports --password= -Ne 'select id from shop.v2'") == "7"
+
+
+def test_the_commands_of_a_download_load_a_dump_of_mariadb(lab: Lab) -> None:
+    live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="first", **MARIA_APP)
+    live.sql("create table shop.orders as select 7 as id; create user reports; grant select on shop.orders to reports")
+    live.dump()
+    download = with_load(Download("", "", 0), RECIPES["mariadb"], MARIADB, "downloaded", None)
+    lab.started.append("downloaded")
+    query = f"{download.shell.replace('-it', '')}first -Ne 'select id from shop.orders'"
+    command = ["sh", "-c", f"{' && '.join(download.load)} <dump && {query}"]
+    env = os.environ | {"DOCKER_HOST": lab.engine.endpoint}
+    assert subprocess.check_output(command, cwd=lab.folder, env=env, text=True, timeout=600).endswith("\n7\n")

@@ -1,26 +1,22 @@
 """Keeps a session with the server, which names the target and records its use."""
 
 import json
-import logging
 import time
 from collections.abc import Generator, Iterator
 from contextlib import closing
-from http import HTTPStatus
+from itertools import islice
 from typing import Any
 
 import msgspec
-from websockets.exceptions import InvalidStatus, WebSocketException
-from websockets.sync.client import unix_connect
 
 from skep.cli.api_requests import path_of
-from skep.cli.client import TIMEOUT_S, Client, is_outage
-from skep.cli.errors import CommandError, ConnectionLostError
+from skep.cli.client import Client, is_outage
+from skep.cli.errors import CommandError
+from skep.cli.websocket import session_messages
 from skep.model.forward import ForwardTarget
 
 RETRY_S = 2.0
 """The pause between requests for a session, while no replica runs or no server leads."""
-
-_NO_LOG = logging.Logger(__name__, logging.CRITICAL)
 
 
 class _NoTargetError(CommandError):
@@ -52,22 +48,6 @@ def targets(client: Client, name: str, port: int) -> Generator[ForwardTarget | C
 
 
 def _messages(client: Client, name: str, port: int) -> Iterator[dict[str, Any]]:
-    """The server's two messages in a session. The library's pings limit the silence before the second."""
-    uri = f"ws://skep{path_of('workload', name)}/forward"
-    try:
-        with (
-            closing(client.connect(TIMEOUT_S)) as connection,
-            unix_connect(uri=uri, sock=connection, open_timeout=TIMEOUT_S, close_timeout=0, logger=_NO_LOG) as server,
-        ):
-            server.send(json.dumps({"type": "start", "port": port}))
-            yield json.loads(server.recv(TIMEOUT_S))
-            yield json.loads(server.recv())
-    except InvalidStatus as error:
-        response = error.response
-        if response.body and response.status_code in (HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE):
-            client.decode(response.status_code, bytes(response.body))
-        raise CommandError(f"the server at {client.path} does not support forward: upgrade it") from error
-    except WebSocketException as error:
-        raise ConnectionLostError(f"lost the connection to the server at {client.path}") from error
-    except OSError as error:
-        raise client.failure(error, TIMEOUT_S) from error
+    """The server's two messages in a session."""
+    with closing(session_messages(client, f"{path_of('workload', name)}/forward", {"port": port})) as messages:
+        yield from map(json.loads, islice(messages, 2))

@@ -8,6 +8,7 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.sets.ages import BackupAgeReader
 from skep.controller.sets.app_jobs import AppJobs
+from skep.controller.sets.downloads import Downloads
 from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.controller.sets.plans import StackTransferPlanner
@@ -44,6 +45,8 @@ class SetFeature(Feature):
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
         self.ages = BackupAgeReader(core.catalog, core.topology, core.pins, records, core.observations, clock)
+        engine_of = core.node_engines.of_node
+        self.downloads = Downloads(plans, core.jobs, self._sweeps, engine_of, core.event_log, clock, core.world.rng)
         self._first_drills = FirstDrills(plans, self.transfers, core.maintenance_holds, supervisor)
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 

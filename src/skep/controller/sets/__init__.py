@@ -16,6 +16,7 @@ Read `driver.py` first. The decisions are pure functions in `planner/sets/`; thi
 - `driver.py` takes each stored transfer to its end. `app_jobs.py` runs its dumps, copies, loads and verifications.
 - `scratch.py` removes its temporary objects, and `sweeps.py` those that a crash or a dead node has left behind.
 - `undone_jobs.py` tracks the one-shot jobs whose work a restore has taken out of the data.
+- `downloads.py` sends a dump or files to a client, which `snapshot_reader.py` reads as a stream.
 - `gaps.py` stands apart: it lists what no backup would bring back after the loss of all hosts.
 
 Why the data is safe:

@@ -1,10 +1,11 @@
-"""Removes, in the background, the jobs and scratch volumes that belong to no unfinished stack transfer.
+"""Removes, in the background, the jobs and scratch volumes that belong to no unfinished stack transfer or download.
 
 Such leftovers come from a request that reached Docker late, from a store that was restored from a backup, or from a
 node that was down at a transfer's own clean-up. `scratch.py` does the removal; this module decides when.
 """
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
@@ -42,6 +43,7 @@ class ScratchSweeper:
         self._policies = planner.policies
         self._scratch = scratch
         self._clock = clock
+        self._spared: set[str] = set()
         self._tasks = KeyedTasks(supervisor, "scratch volumes", self._step)
         self._records.listeners.append(self._after_change)
 
@@ -51,6 +53,16 @@ class ScratchSweeper:
             self._start(stack.cluster)
         for record in self._records.all():
             self._after_change(record.stack)
+
+    @contextmanager
+    def sparing(self, cluster: str, owner: str) -> Iterator[None]:
+        """Leave the objects of an owner that is not stored alone during the block, and sweep afterwards."""
+        self._spared.add(owner)
+        try:
+            yield
+        finally:
+            self._spared.remove(owner)
+            self._start(cluster)
 
     def _after_change(self, stack: str) -> None:
         """Start a sweep if the stack's newest transfer has ended."""
@@ -82,5 +94,5 @@ class ScratchSweeper:
         return None
 
     def _is_unfinished(self, owner: str) -> bool:
-        """Whether the transfer with this owner ID still runs or cleans up. A sweep leaves its objects alone."""
-        return any(stored.owner == owner for stored in self._records.unfinished())
+        """Whether the work with this owner ID still runs or cleans up. A sweep leaves its objects alone."""
+        return owner in self._spared or any(stored.owner == owner for stored in self._records.unfinished())

@@ -87,7 +87,7 @@ def _way_by_hand(order: AppOrder) -> str:
     """The sentences that follow the errors of a failed load. Empty for any other job."""
     if order.role is not AppRole.LOAD:
         return ""
-    way = ". To load the dump by hand, get its file as in docs/reference/backup-format.md"
+    way = ". To load the dump by hand, get its file with `skep stack download`"
     if command := BY_HAND.get(order.recipe):
         return f"{way}. In the container of a new server, `{command}` then shows each error, and loads the rest"
     return way

@@ -1,0 +1,141 @@
+"""The command `stack download`, which saves a dump, a file or a folder from a backup on this computer."""
+
+import io
+import json
+import shlex
+import signal
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from skep.cli import download_target
+from skep.cli.api_requests import stack_path
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.output import moment, plain, print_data, say, tell
+from skep.cli.volume_tables import short_id
+from skep.cli.websocket import session_messages
+from skep.model.downloads import Download
+from skep.model.sizes import size_text
+
+SILENCE_S = 90.0
+"""The longest silence of the server, which sends several heartbeats in this time."""
+
+
+def download(
+    client: Client, name: str, source: str, target: str, at: Mapping[str, object] | None, repository: str
+) -> None:
+    """Save a dump, a file or a folder from a stack's backup.
+
+    SERVICE alone takes its dump, and prints how to load it. SERVICE:PATH takes a file or folder of a volume, by its
+    path in the service's containers. The stack runs on, and may have been removed.
+
+    TARGET must not exist. It appears only when it is complete, and only you can read it. Links that lead out of a
+    folder are named, and left out.
+
+    \b
+    Examples:
+      skep stack download shop db shop.sql
+      skep stack download shop web:/uploads/logo.png logo.png --at 2d
+      skep stack download shop web:/uploads uploads
+    """
+    if target in ("", "-"):
+        raise CommandError("TARGET must name a new file or folder. In a pipe, a download that breaks off looks whole")
+    when = {"setId" if field == "snapshot" else field: value for field, value in (at or {}).items()}
+    start = {**_source_fields(source), **when, "repository": repository}
+    messages = session_messages(client, stack_path(name, "download"), start, SILENCE_S)
+    try:
+        with _exit_on_signals(), download_target.staged(Path(target)) as partial, closing(messages):
+            started, warnings = _receive(_Stream(messages), partial)
+    except OSError as error:
+        raise CommandError(f"cannot write {target}: {error.strerror}") from error
+    tell(*(plain(f"Warning: {warning}") for warning in warnings))
+    say(plain(f"Saved {started.title} as {target}."))
+    if started.load:
+        _show_load(started, target)
+    say(*(plain(f"Note: {note}") for note in started.notes))
+
+
+def _source_fields(source: str) -> dict[str, str]:
+    service, colon, path = source.partition(":")
+    if not service or "/" in service or (colon and not path.startswith("/")):
+        raise CommandError(f"{source!r} is neither a service such as db, nor a full path in one such as web:/uploads")
+    try:
+        source.encode()
+    except UnicodeEncodeError:
+        raise CommandError("the path must be valid UTF-8. For such a file, download its folder") from None
+    return {"service": service, "path": path}
+
+
+def _receive(stream: "_Stream", path: Path) -> tuple[Download, list[str]]:
+    """Write the download to the path. Returns its description, and the warnings."""
+    started = stream.start()
+    backup = f"backup {short_id(started.backup)} of {moment(started.taken)}"
+    tell(f"Downloading {size_text(started.inventory.size)} from {backup}.")
+    try:
+        return started, download_target.write(io.BufferedReader(stream), started.inventory, path)
+    except CommandError as error:
+        raise CommandError(f"{error}\nNothing was saved.") from error
+
+
+def _show_load(started: Download, target: str) -> None:
+    """Print the commands as one chain, so that a container which has the name already gets no dump."""
+    *first, last = map(plain, started.load)
+    print_data("To load it into a new container on this computer, run:")
+    print_data(*(f"  {command} &&" for command in first), f"  {last} <{shlex.quote(target)}")
+    print_data(plain(f"Then open it with: {started.shell}"))
+
+
+class _Stream(io.RawIOBase):
+    """The content of a download. It ends only if the server confirms that, and otherwise raises CommandError."""
+
+    def __init__(self, messages: Iterator[str | bytes]) -> None:
+        self._messages = messages
+        self._unread = memoryview(b"")
+        self._has_ended = False
+
+    def start(self) -> Download:
+        """Wait for the description that precedes the content."""
+        while True:
+            message = _decoded(next(self._messages))
+            if message["type"] == "started":
+                return msgspec.convert(message, Download)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not (self._unread or self._has_ended):
+            message = next(self._messages)
+            if isinstance(message, bytes):
+                self._unread = memoryview(message)
+            else:
+                self._has_ended = _decoded(message)["type"] == "end"
+        size = min(len(buffer), len(self._unread))
+        buffer[:size] = self._unread[:size]
+        self._unread = self._unread[size:]
+        return size
+
+
+def _decoded(text: str | bytes) -> Mapping[str, Any]:
+    message: Mapping[str, Any] = json.loads(text)
+    if message["type"] == "error":
+        raise CommandError(message["error"])
+    return message
+
+
+@contextmanager
+def _exit_on_signals() -> Iterator[None]:
+    """Let SIGTERM and a closed terminal clean up, as Ctrl-C does."""
+
+    def handle(number: int, _frame: object) -> None:
+        raise SystemExit(128 + number)
+
+    with ExitStack() as handlers:
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) != signal.SIG_IGN:
+                handlers.callback(signal.signal, number, signal.signal(number, handle))
+        yield
