@@ -14,6 +14,7 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
 from skep.controller.sets.ages import BackupAgeReader
+from skep.controller.sets.downloads import Downloads
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of
@@ -63,7 +64,6 @@ class ControlPlane:
         self.transfers = features.backups.transfers
         self.restic_jobs = features.backups.jobs
         self.sets = features.sets.transfers
-        self.downloads = features.sets.downloads
         self.nodes = features.drains.nodes
         self.volumes = features.drains.volumes
         self.doctor = features.doctor.doctor
@@ -85,6 +85,10 @@ class ControlPlane:
     @property
     def backup_ages(self) -> BackupAgeReader:
         return self._features.sets.ages
+
+    @property
+    def downloads(self) -> Downloads:
+        return self._features.sets.downloads
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""
