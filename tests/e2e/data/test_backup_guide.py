@@ -107,7 +107,7 @@ def test_on_a_swarm(reader: Reader) -> None:
     reader.serve(REPOSITORY + snippet("The smallest repository", "toml"))
     back_up_and_restore(reader)
 
-    reader.shell(commands("Get one file back")[0] + commands("Get a volume out without skep")[0])
+    reader.shell(commands("Get a volume out without skep")[0])
     assert (reader.folder / "restored/shop_data/pg/PG_VERSION").stat().st_uid == 70
 
     restic.build_rest_server(engine, "restic/rest-server:0.14.0")

@@ -1,29 +1,18 @@
 """The commands of docs/data.md on a Swarm of two nodes. A deploy stands in for `skep install`."""
 
-import os
 import shlex
-import subprocess
+from contextlib import chdir
 
 import pytest
 import yaml
 
-from tests.e2e.guides import S3, commands, snippet
+from tests.e2e.guides import commands, snippet
 from tests.e2e.machine import docker
 from tests.e2e.sets.conftest import Swarm
 from tests.e2e.stacks.test_stacks import IMAGE, service
-from tests.e2e.waiting import WITHIN_S, eventually
-from tests.engines import restic
+from tests.e2e.waiting import eventually
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
-
-
-def get_one_file(swarm: Swarm) -> str:
-    """Run the guide's commands for plain restic, and return the content of the file that they fetch."""
-    script = "".join(commands("Get one file back")).replace(S3, str(swarm.repository.folder / "shop"))
-    (swarm.folder / "backup-password").write_text(restic.PASSWORD)
-    env = {"PATH": f"{restic.programs()}:{os.defpath}", "HOME": str(swarm.folder)}
-    subprocess.run(["sh", "-ec", script], cwd=swarm.folder, env=env, check=True, timeout=WITHIN_S)
-    return (swarm.folder / "logo.png").read_text()
 
 
 def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: Swarm) -> None:
@@ -74,7 +63,9 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     swarm.exec("shop_web", "sh", "-c", "echo saved >/uploads/logo.png")
     run("skep stack backup shop --wait")
     swarm.exec("shop_web", "rm", "/uploads/logo.png")
-    assert get_one_file(swarm) == "saved\n"
+    with chdir(swarm.folder):
+        assert "Its x-skep.load reads it from stdin" in follow("Download a file or a dump")
+    assert (swarm.folder / "logo.png").read_text() == "saved\n"
 
     shop.services["db"]["x-skep"]["verify"], policy["backup"]["drill"] = "exit 3", "@every 20s"
     shop.deploy()
